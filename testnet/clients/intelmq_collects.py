@@ -13,7 +13,7 @@ from pymisp import PyMISP
 
 TODO, DONE = "intelmq:todo", "intelmq:done"
 
-# The bot logs to the standard output, to its very end. There only the result belongs.
+# The bot logs to standard output until it exits, but only the result may appear there.
 result = os.fdopen(os.dup(1), "w")
 os.dup2(2, 1)
 

@@ -16,10 +16,10 @@ ARRIVAL_SECONDS_MAX = 60
 # A document with one of these is an event; the corpus has others as well.
 EVENT_FIELDS = ("info", "threat_level_id", "analysis")
 LABELS = ("tlp:", "pap:")
-# Answers what category and type of an element leave open. What they call a victim's stays one.
+# Settles the role of elements whose category and type are ambiguous. Victims remain victims.
 NO_VICTIM = {"name": 'cresset:identifier="attacker"'}
 
-# What only a server can say: the second hub's own word. `docs/reference/misp.md` has the same for people.
+# Fields that the receiving hub sets itself; see `docs/reference/misp.md`.
 SERVER_SAYS = {
     "id": "its own numbers",
     "event_id": "its own numbers",
@@ -36,7 +36,7 @@ SERVER_SAYS = {
     "attribute_count": "what the reader sees",
     "locked": "who may change it",
 }
-# What the first hub lets nobody have.
+# Content that the publishing hub never releases.
 STAYS = {
     "RelatedEvent": "other events of the first server",
     "Sighting": "who saw what there; hubs tell each other apart from events, and without names",
@@ -75,7 +75,7 @@ def events_of(corpus):
 
 
 def widened(event, name):
-    """The event with nothing in it that limits who may have it. Files share UUIDs, and a hub takes each once."""
+    """Strips the event's sharing restrictions. Corpus files share UUIDs, but a hub accepts each only once."""
     event = unlimited(event)
     event["uuid"] = str(uuid.uuid5(uuid.NAMESPACE_URL, name))
     event["published"] = True
@@ -102,7 +102,7 @@ def is_label(tag):
 def arrived(hub, event, name):
     deadline = time.monotonic() + ARRIVAL_SECONDS_MAX
     while time.monotonic() < deadline:
-        # The hub takes a moment to say that there is none.
+        # The hub waits briefly before it returns 404.
         answer = call(hub, "GET", f"/events/view/{event}/deleted[]:0/deleted[]:1/includeEventCorrelations:0")
         if answer.status_code == 200:
             return answer.json()["Event"]

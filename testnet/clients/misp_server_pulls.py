@@ -11,7 +11,7 @@ import sys
 import requests
 
 HEADING = re.compile(r"^(\d+)\. (\w+) (\S+) -> (\d+)$")
-# Connection test and pull. What it pushes afterwards is another story.
+# The connection test and the pull. The later push is tested separately.
 FIRST, LAST = 8, 14
 CUT = object()
 COMPARED_HEADERS = ("Content-Type", "ETag", "X-Result-Count")
@@ -83,7 +83,7 @@ def repeat(plan, call, etags):
 
 
 def compare(recorded, ours, place):
-    """Everything that the client got then is there now, of the same type."""
+    """Checks that every recorded field is present, with the same type."""
     if isinstance(recorded, dict):
         assert isinstance(ours, dict), f"{place}: {type(ours).__name__} instead of an object"
         for key, value in recorded.items():

@@ -11,7 +11,7 @@ import sys
 import requests
 
 HEADING = re.compile(r"^(\d+)\. (\w+) (\S+) -> (\d+)$")
-# Is it there, add it, which are newer; is it there, change it, which are newer.
+# Existence check, add and filter; then existence check, edit and filter.
 CALLS = (15, 16, 18, 24, 25, 27)
 
 
@@ -60,7 +60,7 @@ def repeat(plan, call, pushed):
     if isinstance(body, dict):
         compare(json.loads(call["resp"])["Event"], answer.json()["Event"], place)
     else:
-        # What is here in this version is not wanted again.
+        # The hub must not ask for a version that it already has.
         assert not set(answer.json()) & set(pushed), f"{place}: {answer.text}"
 
 

@@ -59,7 +59,7 @@ def new_event(title, *tags):
 
 
 def refusals(plan, here, event):
-    """What is refused says why, and is nowhere. What no other hub may get stays here, with a warning."""
+    """Rejected events give a reason and are not stored. Unreleasable ones stay local, with a warning."""
     again = refused(here, event, 404)
     assert again["message"] == "Event already exists.", again
     unlabelled = new_event("Nobody said who may see this (fictional)")

@@ -76,7 +76,7 @@ class Account:
         self.check(int(event.attribute_count), len(event.attributes) + len(inside), "count of attributes")
         self.check(self.misp.get_event(event.id, pythonify=True).uuid, uuid, "the event by its number")
         self.check(self.misp.event_exists(uuid), True, "whether the event exists")
-        # A MISP that pulls stores one community less, and must not pass on what may go no further.
+        # A pulling MISP lowers the distribution by one level, and must not forward restricted events.
         levels = {attribute.value: int(attribute.distribution) for attribute in event.attributes}
         self.check(int(event.distribution), 2, "distribution under TLP:GREEN")
         narrow = {value: levels[value] for value in sees if not value.startswith(("clear", "green"))}
@@ -135,7 +135,7 @@ class Account:
         self.check((again.status_code, again.text), (304, ""), "the same list again")
 
     def secret_event(self):
-        """What is hidden answers like what is not there."""
+        """Hidden and missing objects get the same response."""
         nowhere = "00000000-0000-4000-8000-000000000000"
         answers = [self.misp.get_event(uuid)["errors"] for uuid in (self.plan["secret_event"], nowhere)]
         for status, answer in answers:
@@ -144,7 +144,7 @@ class Account:
         self.check(self.misp.event_exists(self.plan["secret_event"]), False, "whether a hidden event exists")
 
     def every_route(self):
-        """Whatever this server answers to a question, new routes among it: `nothing_else` looks through the answers."""
+        """Calls every read route, including new ones, so that `nothing_else` can check the responses."""
         document = self.session.get(f"{self.plan['url']}/openapi.json", verify=self.plan["ca"]).json()
         questions = [
             (method, path, operation)

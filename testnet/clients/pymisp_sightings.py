@@ -72,7 +72,7 @@ def catalogues(plan, here, outside):
 
 
 def arrival(plan, there, event, reported, began):
-    """The event's owner hears what was seen of it, and neither who saw it nor what stays inside the other organisation."""
+    """The owner receives the sightings, but not their authors or those internal to another organisation."""
     expected = {reported["green"].uuid, reported["amber"].uuid}
     while True:
         heard = [line["Sighting"] for line in there.search_sightings(context="event", context_id=event.uuid, publish_timestamp="1d")]

@@ -80,7 +80,7 @@ def works(plan, here):
 
 
 def foreign(stranger, event, is_visible=False):
-    """Another organisation changes nothing of it, and hears of it what it sees anyway."""
+    """Another organisation cannot change the event, and learns only what it may already see."""
     status = 403 if is_visible else 404
     assert bool(stranger.event_exists(event.uuid)) == is_visible
     mine = new_event("Mine (fictional)")
@@ -88,14 +88,14 @@ def foreign(stranger, event, is_visible=False):
     refused(stranger.update_event(mine), status)
     refused(stranger.add_attribute(event, {"type": "domain", "value": "mine.example.org"}), status)
     if not is_visible:
-        # On what it sees, another organisation's tag is a note of its own.
+        # Another organisation's tag on a visible event is local to that organisation.
         refused(stranger.tag(event, "tlp:clear"), status)
     refused(stranger.publish(event), status)
     refused(stranger.delete_event(event), status)
 
 
 def contributes(plan, here):
-    """Somebody whom the hub serves hands an event in, for its operators to publish."""
+    """A constituent submits an event for the hub's operators to publish."""
     event = new_event("Scans of the grid (fictional)")
     event.add_attribute("ip-src", "198.51.100.99", comment="scanner", to_ids=False)
     event.publish()
@@ -105,7 +105,7 @@ def contributes(plan, here):
 
 
 def hears(plan, here):
-    """What became of it."""
+    """Checks the outcome of the contribution."""
     event = fine(here.get_event(plan["event"], pythonify=True))
     assert event.published and not hasattr(event, "Contribution"), event.to_json()
     return {"event": event.uuid}
@@ -128,7 +128,7 @@ def refused(answer, status):
 
 
 def arrival(misp, uuid, is_it):
-    """The event as another hub has it, as soon as it is the one that is waited for."""
+    """Waits for the expected version of the event at another hub, and returns it."""
     began = time.monotonic()
     while True:
         if misp.event_exists(uuid) and is_it(event := misp.get_event(uuid, pythonify=True)):

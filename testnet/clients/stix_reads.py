@@ -27,7 +27,7 @@ def main(path):
     install_schemas(plan["schemas"])
     for account in plan["accounts"]:
         layered_event(plan, account)
-    # Whatever stands at the hub by now, events of many tools among it.
+    # Includes everything that earlier steps have published.
     objects = sum(check(search(plan, plan["accounts"][0], controller)) for controller in ("events", "objects"))
     print(json.dumps({"accounts": len(plan["accounts"]), "objects": objects}))
 
@@ -59,7 +59,7 @@ def layered_event(plan, account):
 
 
 def check(bundle):
-    """Both programs take it, what an object refers to is there, and everything is marked. Gives the number of objects."""
+    """Checks that both tools accept the bundle, references resolve and all is marked. Returns the object count."""
     stix2.parse(bundle, allow_custom=True)
     result = validate_instance(bundle)
     assert result.is_valid, [str(error) for error in result.errors]

@@ -57,7 +57,7 @@ static int once(const char *word, const char *what)
 
 static void crash(void)
 {
-    /* Rust's own handler lets the first one pass that no address caused. */
+    /* Rust's own handler ignores the first SIGSEGV that is not a real fault. */
     signal(SIGSEGV, SIG_DFL);
     raise(SIGSEGV);
 }
@@ -69,7 +69,7 @@ static void close_all_sessions(void)
     for (ulong_t n = 0; n < count; n++) CALL(CLOSE_ALL_SESSIONS, slots[n], 0, 0, 0, 0, 0, 0, 0);
 }
 
-/* What a call answers instead of what it was asked for, or 0. */
+/* The error to inject into a call, or 0. */
 static rv stumble(ulong_t session)
 {
     char word[16];
@@ -133,7 +133,7 @@ static rv sign(ulong_t session, unsigned char *data, ulong_t len, unsigned char 
     return answer;
 }
 
-/* The older of the two ways into a module; callers fall back to it. */
+/* The PKCS#11 2.40 entry point; callers fall back to it. */
 rv C_GetFunctionList(struct list **list)
 {
     Dl_info self;

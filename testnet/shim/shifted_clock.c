@@ -1,7 +1,7 @@
 /*
- * Another date, for the processes that preload it: the wall clock runs ahead by a number of seconds that may change at any moment.
+ * A fake clock for LD_PRELOAD: the wall clock runs ahead by a number of seconds that may change at any moment.
  *
- * SHIFTED_CLOCK  file whose first 8 octets are that number, in the machine's order of octets
+ * SHIFTED_CLOCK  file whose first 8 bytes are that number, in native byte order
  *
  * Clocks that only measure durations are left alone.
  */

@@ -33,12 +33,11 @@ pub(crate) fn add_staff(hub: Hub<'_>) -> Result<()> {
     Account::staff().iter().try_for_each(|account| account.add(hub).map(drop))
 }
 
-/// An account to add.
 #[derive(Clone, Debug)]
 pub(crate) struct Account {
     pub(crate) name: String,
     organisation: String,
-    /// Of `cresset account add`, separated by spaces.
+    /// Options for `cresset account add`, separated by spaces.
     options: String,
 }
 
@@ -57,7 +56,7 @@ impl Account {
         Self { name: name.to_owned(), organisation: organisation.to_owned(), options: options.to_owned() }
     }
 
-    /// Adds it at a running hub. Returns its API key, which is also written to `NAME.key` in the hub's directory.
+    /// Creates the account on a running hub. Returns its API key, which is also written to `NAME.key` in the hub's directory.
     pub(crate) fn add(&self, hub: Hub<'_>) -> Result<String> {
         #[derive(Deserialize)]
         struct Added {
@@ -82,7 +81,7 @@ impl FromStr for Account {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (name, options) = text.split_once(' ').ok_or("expected a name and options, such as `soc --kind person`")?;
         if name.contains('/') {
-            return Err("the name is also that of its key file, and cannot contain `/`");
+            return Err("the account name cannot contain `/`, because it is used for the key file");
         }
         let organisation = name.split_once('@').map_or(NATIONAL_CERT, |(_, domain)| domain);
         Ok(Self::new((name, organisation, options)))

@@ -1,4 +1,4 @@
-//! What the programs answer with `--json`, as far as the scenarios look at it. The node's `api/types.rs` has the whole.
+//! The parts of the commands' `--json` output that scenarios use.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -22,7 +22,7 @@ pub(crate) struct PublishedObject {
 }
 
 impl PublishedObject {
-    /// Every leaf that the answer promises.
+    /// Every leaf that the response acknowledges.
     pub(crate) fn leaves(&self) -> impl Iterator<Item = &LeafPosition> {
         self.views.iter().map(|view| &view.leaf).chain(&self.release)
     }

@@ -16,7 +16,7 @@ use crate::network::Network;
 use crate::process::run;
 
 pub(crate) const MIB: u64 = 1 << 20;
-/// Begins every mebibyte of a [`Recording`].
+/// Marker at the start of every mebibyte of a [`Recording`].
 pub(crate) const CANARY: &str = "canary-hydrophone";
 /// Exit code: try again later.
 pub(crate) const BUSY: i32 = 6;
@@ -36,7 +36,7 @@ impl Recording {
         Ok(Self { path, bytes: file.metadata()?.len() })
     }
 
-    /// Adds it at a hub as TLP:AMBER for these hubs, and returns its UUID.
+    /// Publishes the file as a TLP:AMBER attachment for the hubs in `to`, and returns its UUID.
     pub(crate) fn add(&self, hub: Hub<'_>, to: &str) -> Result<String> {
         let mut command =
             hub.command(&["--json", "attachment", "add", "--kind", "sensor", "--label", "amber", "--to", to]);
@@ -53,12 +53,12 @@ impl Recording {
 
 impl Drop for Recording {
     fn drop(&mut self) {
-        // Otherwise it goes with the network's directory.
+        // On failure, the file is removed later with the network's directory.
         let _ = std::fs::remove_file(&self.path);
     }
 }
 
-/// In hexadecimal.
+/// The SHA-256 of a file, in hexadecimal.
 pub(crate) fn sha256(path: &Path) -> Result<String> {
     let mut file = File::open(path)?;
     let mut hash = Hash::new(&SHA256);

@@ -17,21 +17,19 @@ use crate::sim::SeededRandom;
 /// Lowest exit code of `cresset-audit replay` that is a verdict and not a failure to run.
 const VERDICT_MIN: i32 = 10;
 
-/// Findings that an error shows.
+/// Maximum number of findings quoted in an error.
 const FINDINGS_SHOWN: usize = 5;
 
-/// What a replay came to.
+/// The result of `cresset-audit replay`.
 #[derive(Clone, Debug)]
 pub(crate) struct Replay {
-    /// The verdict's word.
     pub(crate) verdict: String,
-    /// Exit code.
     pub(crate) code: i32,
     report: Value,
 }
 
-/// Replays bundles against a consortium id, and demands one confirmation by another Member State for everything up to
-/// `until`, if given: with fewer than four hubs no majority of the others can be had.
+/// Replays bundles. With `until`, requires one other Member State's confirmation up to that time, because a majority needs at least
+/// four hubs.
 pub(crate) fn replay(programs: &Programs, bundles: &[PathBuf], consortium: &str, until: Option<u64>) -> Result<Replay> {
     match until {
         Some(until) => {
@@ -57,7 +55,7 @@ pub(crate) fn replay_with(
     if code != 0 && code < VERDICT_MIN {
         bail!("cresset-audit ended with {}\n{}", output.status, String::from_utf8_lossy(&output.stderr).trim_end());
     }
-    let report: Value = serde_json::from_slice(&output.stdout).context("the audit report is no JSON")?;
+    let report: Value = serde_json::from_slice(&output.stdout).context("the audit report is not valid JSON")?;
     let verdict = report.get("verdict").and_then(Value::as_str).context("the audit report has no verdict")?.to_owned();
     compare_with_second_verifier(&arguments, &verdict, code)?;
     Ok(Replay { verdict, code, report })
@@ -90,17 +88,22 @@ pub(crate) fn ask(programs: &Programs, bundles: &[PathBuf], consortium: &str, qu
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// An answer for people, without the account of the evidence that ends it.
+/// Strips the trailing "Evidence" section from the output of `cresset-audit`.
 pub(crate) fn without_evidence(answer: &str) -> &str {
     answer.split_once("\nEvidence:").map_or(answer, |(answer, _)| answer)
 }
 
-/// Some columns of each row of an answer in JSON, joined by spaces.
+/// Extracts `columns` from each row of JSON output, joined by spaces.
 pub(crate) fn rows(answer: &str, columns: &[&str]) -> Result<Vec<String>> {
-    let answer: Value = serde_json::from_str(answer).context("the auditor's answer is no JSON")?;
+    let answer: Value = serde_json::from_str(answer).context("the output of cresset-audit is not valid JSON")?;
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let row = |row: &Value| Vec::from_iter(columns.iter().map(|column| text(&row[column]))).join(" ");
-    Ok(answer["rows"].as_array().with_context(|| format!("the auditor answers {answer}"))?.iter().map(row).collect())
+    Ok(answer["rows"]
+        .as_array()
+        .with_context(|| format!("unexpected output of cresset-audit: {answer}"))?
+        .iter()
+        .map(row)
+        .collect())
 }
 
 /// Where the tests provide the Python verifier, it must come to the same verdict.
@@ -142,7 +145,7 @@ pub(crate) fn wait_until_witnessed(
         network.hubs().zip(&bundles).try_for_each(|(hub, bundle)| hub.export(bundle).map(drop))?;
         let replay = replay_with(programs, &bundles, consortium, &options)?;
         if replay.code != 0 {
-            bail!("it is {}:{}", replay.verdict, replay.findings());
+            bail!("the verdict is {}:{}", replay.verdict, replay.findings());
         }
         Ok(Some(()))
     })?;
@@ -150,7 +153,6 @@ pub(crate) fn wait_until_witnessed(
 }
 
 impl Replay {
-    /// Whether the report speaks of something.
     pub(crate) fn mentions(&self, text: &str) -> bool {
         self.report.to_string().contains(text)
     }
@@ -160,7 +162,7 @@ impl Replay {
         &self.report[name]
     }
 
-    /// What weighed on the verdict, a line each.
+    /// The first findings, one per line.
     pub(crate) fn findings(&self) -> String {
         let findings = self.report.get("findings").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
         findings.iter().take(FINDINGS_SHOWN).map(|finding| format!("\n  {finding}")).collect()
@@ -172,9 +174,8 @@ impl Replay {
 pub(crate) struct Flip {
     /// The file, relative to the bundle.
     pub(crate) name: String,
-    /// Which byte.
     pub(crate) position: usize,
-    /// The file's bytes.
+    /// The file's length in bytes.
     pub(crate) len: usize,
     path: PathBuf,
     before: Vec<u8>,
@@ -197,24 +198,24 @@ pub(crate) fn flip(bundle: &Path, random: &mut SeededRandom) -> Result<Flip> {
 }
 
 impl Flip {
-    /// Puts the byte back.
     pub(crate) fn undo(&self) -> Result<()> {
         std::fs::write(&self.path, &self.before).context("cannot restore the bundle")
     }
 }
 
-/// Every root that the notes of these bundles state for one origin and size: more than one is a fork.
+/// Collects the checkpoint roots in the bundles by origin and size. More than one root indicates a fork.
 pub(crate) fn roots_by_size(bundles: &[PathBuf]) -> Result<BTreeMap<(String, u64), Vec<String>>> {
     let mut roots: BTreeMap<(String, u64), Vec<String>> = BTreeMap::new();
     for bundle in bundles {
         for path in files_below(bundle)?.iter().filter(|path| is_note(path)) {
-            let note = std::fs::read_to_string(path).with_context(|| format!("`{}` is no note", path.display()))?;
+            let note = std::fs::read_to_string(path)
+                .with_context(|| format!("cannot read checkpoint `{}`", path.display()))?;
             let mut lines = note.lines();
             let origin = lines.next();
             let size = lines.next();
             let root = lines.next();
             let (Some(origin), Some(size), Some(root)) = (origin, size.and_then(|size| size.parse().ok()), root) else {
-                bail!("`{}` is no note", path.display());
+                bail!("invalid checkpoint `{}`", path.display());
             };
             let known = roots.entry((origin.to_owned(), size)).or_default();
             if !known.iter().any(|known| known == root) {

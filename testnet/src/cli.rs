@@ -33,7 +33,7 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Found a consortium, enrol hubs and leave them running.
+    /// Create a consortium, enrol hubs and leave them running.
     Up(up::Options),
     /// Stop the hubs that `up` left running and remove the network.
     Down {
@@ -50,7 +50,7 @@ enum Command {
         #[arg(long, value_name = "DIRECTORY", default_value_os_t = default_directory())]
         dir: PathBuf,
     },
-    /// Stop, start or configure one hub of those that `up` founded, and print its description as JSON.
+    /// Stop, start or configure a hub created by `up`, and print its description as JSON.
     Hub {
         /// The hub's country, such as AT.
         country: String,
@@ -60,7 +60,7 @@ enum Command {
         #[arg(long, global = true, value_name = "DIRECTORY", default_value_os_t = default_directory())]
         dir: PathBuf,
     },
-    /// Have the officers of a network that `up` founded sign the next roster, and give it to the running hubs.
+    /// Sign a new roster version for a network created by `up`, and import it at the running hubs.
     Roster {
         /// Directory of the network.
         #[arg(long, value_name = "DIRECTORY", default_value_os_t = default_directory())]
@@ -69,73 +69,73 @@ enum Command {
         #[arg(last = true, required = true, value_name = "OPTIONS")]
         options: Vec<String>,
     },
-    /// Print loopback ports that are free and that no other test on this machine gets.
+    /// Print free loopback ports, reserved against other tests on this machine.
     Ports {
-        /// How many.
+        /// Number of ports.
         #[arg(value_parser = clap::value_parser!(u16).range(1..=1000))]
         count: u16,
     },
-    /// Run a story from nothing to its end.
+    /// Run an end-to-end scenario on a new network.
     Scenario {
-        /// Which.
+        /// The scenario to run.
         scenario: Scenario,
-        /// Directory of the network; a new temporary one if absent.
+        /// Directory of the network; a new temporary one by default.
         #[arg(long, value_name = "DIRECTORY")]
         dir: Option<PathBuf>,
         /// Keep the files: bundles, logs, tokens.
         #[arg(long)]
         keep: bool,
-        /// Seed of the moments at which things break.
+        /// Random seed for the timing of faults.
         #[arg(long, default_value_t = 1)]
         seed: u64,
-        /// Hubs of the fork scenario.
+        /// Number of hubs in the `fork` scenario.
         #[arg(long, default_value_t = 10)]
         hubs: usize,
-        /// How often each accident of `restore` and each fault of `token-faults` happens.
+        /// Repetitions of each fault in `restore` and `token-faults`.
         #[arg(long, default_value_t = 1)]
         rounds: usize,
         /// Size of the file in `attachments`, in MiB. The run needs three times as much room.
         #[arg(long, default_value_t = 96, value_parser = clap::value_parser!(u64).range(64..65_536))]
         mib: u64,
-        /// Parts of `restore` or `bridged`, separated by commas; all if absent. An unknown name lists them.
+        /// Parts of `restore` or `bridged`, separated by commas; all by default. An unknown name lists them.
         #[arg(long, value_name = "PARTS", value_delimiter = ',')]
         only: Vec<String>,
-        /// Directory with the programs that `upgrade` starts from; the current ones if absent. Repeat it, oldest first, to run
+        /// Directory with the programs that `upgrade` starts from; the current ones by default. Repeat it, oldest first, to run
         /// hubs of different releases side by side. In `bridged`, the partner runs them.
         #[arg(long, value_name = "DIRECTORY")]
         from: Vec<PathBuf>,
-        /// Directory with the frozen releases whose data `upgrade` goes on with; testnet/releases if absent.
+        /// Directory with the frozen releases whose data `upgrade` opens; testnet/releases by default.
         #[arg(long, value_name = "DIRECTORY")]
         releases: Option<PathBuf>,
     },
-    /// Break things until something gives.
+    /// Inject crashes or storage faults repeatedly, and check the result each time.
     Torture {
-        /// How.
+        /// The kind of fault.
         torture: Torture,
-        /// Times.
+        /// Number of rounds.
         #[arg(long, default_value_t = 20)]
         rounds: usize,
-        /// Seed of moments, places and hubs.
+        /// Random seed for the timing and location of faults.
         #[arg(long, default_value_t = 1)]
         seed: u64,
-        /// `kill` only: 3 for one of three connected hubs, driven through the command line (some 8 s a round).
+        /// Number of hubs. `kill` also accepts 3, and then kills one of three connected hubs (about 8 s per round).
         #[arg(long, default_value_t = 1)]
         hubs: usize,
-        /// Directory of the network; a new temporary one if absent. An interrupted run goes on there.
+        /// Directory of the network; a new temporary one by default. An interrupted run resumes there.
         #[arg(long, value_name = "DIRECTORY")]
         dir: Option<PathBuf>,
         /// Keep the files.
         #[arg(long)]
         keep: bool,
     },
-    /// Benchmark real hubs, beside peers and limits measured in the same run.
+    /// Benchmark real hubs, and measure other software and hardware limits for comparison.
     Load {
         #[command(flatten)]
         options: load::Options,
-        /// Write the figures as JSON into a file.
+        /// Write the results to a JSON file.
         #[arg(long, value_name = "FILE")]
         figures: Option<PathBuf>,
-        /// Directory of the network; a new temporary one if absent.
+        /// Directory of the network; a new temporary one by default.
         #[arg(long, value_name = "DIRECTORY")]
         dir: Option<PathBuf>,
         /// Keep the files.
@@ -146,7 +146,7 @@ enum Command {
     FullSize {
         #[command(flatten)]
         options: full_size::Options,
-        /// Directory of the network; a new temporary one if absent.
+        /// Directory of the network; a new temporary one by default.
         #[arg(long, value_name = "DIRECTORY")]
         dir: Option<PathBuf>,
         /// Keep the files.
@@ -164,53 +164,53 @@ enum Command {
 enum Scenario {
     /// Three hubs share an event under TLP, lose a hub, survive a crash, and are audited.
     FirstLight,
-    /// A hub runs twice with one key in a divided network; when it heals, everybody has the proof within seconds.
+    /// Two nodes sign with one key in a partitioned network; once it heals, every hub proves the fork.
     Fork,
-    /// Officers agree on another policy, a hub adopts one of its own and takes it back, while all publish.
+    /// The consortium policy changes, and a hub adopts and reverts a national policy, while all hubs publish.
     Policy,
     /// Each example policy of the manual is adopted at a running hub, and changes what it releases or serves.
     PolicyExamples,
     /// A hub changes its log keys, encryption key and certificate while it publishes.
     Renewal,
-    /// Hubs lose disks, fences, directories and their way; each comes back by the steps of the recovery guide.
+    /// Hubs lose disks, fences and directories, and recover by following the recovery guide.
     Restore,
     /// A hub loses its whole disk and comes back from backup, token and recovery file, on tokens with and without ML-DSA.
     DiskLoss,
-    /// A hub's token hangs, fails, lies and crashes while the hub publishes.
+    /// A hub's token hangs, fails, returns wrong signatures and crashes while the hub publishes.
     TokenFaults,
-    /// Officers suspend, reinstate and remove hubs; how soon does every other hub act on it?
+    /// Officers suspend, reinstate and remove hubs; measures how soon the other hubs react.
     Standing,
-    /// Hubs tell each other whom to call; a coordinator and an auditor take part without a log.
+    /// Hubs exchange contact details; a coordinator and an auditor take part without a log.
     Members,
     /// PyMISP reads a hub as its own organisation, a cleared person and constituents; each sees its share and no trace of the rest.
     National,
-    /// Five hubs with a MISP server each, and links between those: every event arrives everywhere once, then there is silence.
+    /// Five hubs with interconnected MISP servers: every event arrives everywhere once, without loops.
     Ring,
     /// An event of 200,000 attributes goes in at one hub, over three hops, and out at the fourth; none needs 256 MiB.
     Large,
-    /// Publishes on hold, approved plans, open questions and a review queue, as operators deal with them.
+    /// Operators handle delayed publishes, plan approvals, open questions and the review queue.
     Desk,
-    /// Ordinary files at two hubs: a feed folder, the operator's label, and an event that turns TLP:RED.
+    /// Ordinary files at two hubs: a feed directory, the operator's label, and an event that turns TLP:RED.
     Files,
-    /// A large file reaches one hub although both are killed, passes curl and tus, and is unreadable after its withdrawal.
+    /// A large file survives crashes of both hubs, works with curl and tus, and is unreadable after withdrawal.
     Attachments,
     /// A sample of every format and the test corpus cross two hubs; no TLP:RED part does.
     Formats,
     /// Events cross a bridge and an air gap, redacted and with a verified origin, while files are lost and hubs killed.
     Transfers,
-    /// Withdrawal, erasure, suspension and restore with a bridge attached: the far hub serves what a near one serves.
+    /// Withdrawal, erasure, suspension and restore have the same effect on both sides of a bridge.
     Bridged,
-    /// Three consortia with bridges to each other: every event arrives once, then there is silence.
+    /// Three consortia with bridges to each other: every event arrives once, without loops.
     TransferRing,
-    /// Hubs learn who else has a value without showing it; absence, approval, quotas and the audit.
+    /// Private matching, with offline hubs, approvals, quotas and an audit.
     Matching,
-    /// Three hubs are upgraded one by one while all publish, and the hubs of each frozen release go on; the audits are clean.
+    /// A rolling upgrade of three publishing hubs, and an upgrade from each frozen release, with audits.
     Upgrade,
     /// Personal data is withdrawn; it stays gone at a hub that was away and at hubs restored from older backups.
     Withdrawal,
-    /// Every command that restricts is given after a backup; it survives a restore, or the operator is told to repeat it.
+    /// Restrictions made after a backup survive a restore, or the operator is told to repeat them.
     Restrictions,
-    /// An alert rings by mail and webhook, is acknowledged, and goes on to the CSIRTs network; the audit shows the times.
+    /// An alert is delivered by mail and webhook, acknowledged, and forwarded to the CSIRTs network; the audit shows the times.
     EarlyWarning,
 }
 
@@ -309,7 +309,7 @@ fn run(command: Command) -> Result<()> {
                 match (torture, hubs) {
                     (_, 1) => torture::one_hub(torture, &plan),
                     (Torture::Kill, 3) => torture::kill_among_three(&plan),
-                    _ => bail!("only `torture kill` knows --hubs 3, and no other number"),
+                    _ => bail!("--hubs must be 1; only `torture kill` also accepts 3"),
                 }
             })
         }
@@ -343,7 +343,7 @@ fn parts<P: ValueEnum>(names: &[String]) -> Vec<P> {
     names.iter().map(|name| P::from_str(name, false).unwrap_or_else(|_| refuse(name))).collect()
 }
 
-/// Runs a story in a directory, and removes it unless it is to be kept or the story failed.
+/// Runs `story` in a directory, and removes the directory on success unless `keep` is set.
 fn in_directory(
     directory: Option<PathBuf>,
     name: &str,

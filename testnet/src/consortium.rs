@@ -1,4 +1,4 @@
-//! A running consortium among others: its partners, and the transfers of its hubs.
+//! A running test consortium, with helpers for transfers to partner consortia.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::story::Story;
 use crate::topology::Topology;
 use crate::{audit, founding};
 
-/// How long anything may take to cross.
+/// Timeout for a transfer between consortia.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(90);
 /// The hub of a consortium that is its bridge; the first one is an ordinary member.
 pub(crate) const BRIDGE: usize = 1;
@@ -30,19 +30,18 @@ pub(crate) struct Consortium<'a> {
     pub(crate) name: &'static str,
     pub(crate) id: String,
     pub(crate) network: Network<'a>,
-    /// What its officers and its auditor run.
+    /// The binaries that its officers and auditor use.
     pub(crate) programs: &'a Programs,
     topology: &'a Topology,
     version: u64,
 }
 
-/// Lays out a consortium with a single officer in a folder of its own.
+/// Lays out a consortium with a single officer in a directory of its own.
 pub(crate) fn lay_out(directory: &Path, name: &str, countries: &[&str]) -> Result<Topology> {
     Topology::of_countries(&directory.join(name), countries, 1)
 }
 
 impl<'a> Consortium<'a> {
-    /// Founds it and starts its hubs.
     pub(crate) fn start(name: &'static str, programs: &'a Programs, topology: &'a Topology) -> Result<Self> {
         let id = founding::found(&Story::silent(), programs, topology, None)?.consortium;
         Self::start_founded(name, id, programs, topology)
@@ -81,7 +80,7 @@ impl<'a> Consortium<'a> {
         self.network.hubs().try_for_each(|hub| hub.import_roster(&chain))
     }
 
-    /// The options that list a partner, with one of the own hubs for it.
+    /// Returns the `roster next` options that add a partner and assign `hub` to it.
     pub(crate) fn partner(&self, (name, id): (&str, &str), hub: usize, ceiling: &str) -> Result<Vec<String>> {
         let agreement = self.topology.root.join(format!("agreement-{name}.txt"));
         std::fs::write(&agreement, format!("The agreement of {} with {name}.\n", self.name))?;
@@ -123,13 +122,13 @@ impl<'a> Consortium<'a> {
         self.network.running().into_iter().try_for_each(|n| self.drops_at(n, uuid))
     }
 
-    /// The same for one hub.
+    /// Waits until hub `n` no longer serves an object.
     pub(crate) fn drops_at(&mut self, n: usize, uuid: &str) -> Result<()> {
         let is_gone = |hub: Hub<'_>| Ok(hub.show(uuid)?.is_none().then_some(()));
         self.network.wait(n, &format!("the withdrawal of {uuid}"), DEADLINE, is_gone)
     }
 
-    /// Exports the bundles of all hubs into a new folder.
+    /// Exports the bundles of all hubs into a new directory.
     pub(crate) fn export(&mut self, folder: &str) -> Result<Vec<PathBuf>> {
         self.network.wait_until_equal()?;
         let directory = self.topology.root.join(folder);
@@ -157,7 +156,7 @@ pub(crate) fn add_account(hub: Hub<'_>, name: &str, options: &str) -> Result<()>
     hub.run(&Vec::from_iter(arguments.into_iter().chain(options.split(' '))), &[0]).map(drop)
 }
 
-/// Configures a new directory as the one that a hub imports from; gives the file of its key.
+/// Configures a hub to import transfers from `directory`. Returns the transfer key file.
 pub(crate) fn receive_from(hub: Hub<'_>, partner: &str, directory: &Path) -> Result<PathBuf> {
     std::fs::create_dir_all(directory)?;
     let key = hub.site.directory.join("transfer.key");
@@ -181,12 +180,12 @@ pub(crate) fn link(from: &Consortium<'_>, to: &Consortium<'_>) -> Result<()> {
     send_to(from.hub(BRIDGE), to.name, BRIDGE_ACCOUNT, &key, &directory)
 }
 
-/// What `cresset transfer status` says of the import from a partner.
+/// The status of the incoming transfer from `partner`.
 pub(crate) fn incoming(hub: Hub<'_>, partner: &str) -> Result<Value> {
     transfer(hub, "incoming", partner)
 }
 
-/// What it says of an outgoing transfer.
+/// The status of an outgoing transfer.
 pub(crate) fn outgoing(hub: Hub<'_>, name: &str) -> Result<Value> {
     transfer(hub, "outgoing", name)
 }

@@ -1,4 +1,4 @@
-//! A client of a hub's control API that keeps its connection: starting a program for each call would be most of what happens.
+//! A control API client with a persistent connection, which avoids the cost of starting `cresset` for each call.
 
 use std::fmt;
 
@@ -14,17 +14,15 @@ use tokio::net::UnixStream;
 
 use crate::topology::HubSite;
 
-/// One connection.
 pub(crate) struct Control {
     sender: SendRequest<Full<Bytes>>,
 }
 
-/// The hub's own words for no. Every other error of a call means that there was no answer.
+/// An error response from the hub, as opposed to a transport failure.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Refusal {
     /// Stable code.
     pub(crate) code: String,
-    /// For people.
     pub(crate) error: String,
     /// What to do next.
     #[serde(default)]
@@ -35,9 +33,9 @@ impl Control {
     /// Connects to a running hub.
     pub(crate) async fn connect(site: &HubSite) -> Result<Self> {
         let stream =
-            UnixStream::connect(site.socket()).await.with_context(|| format!("{} does not answer", site.name))?;
+            UnixStream::connect(site.socket()).await.with_context(|| format!("cannot connect to {}", site.name))?;
         let (sender, connection) = handshake(TokioIo::new(stream)).await?;
-        // It ends with the sender.
+        // The task ends when `sender` is dropped.
         tokio::spawn(connection);
         Ok(Self { sender })
     }
@@ -60,7 +58,7 @@ impl Control {
             let refusal: Refusal = serde_json::from_slice(&bytes).with_context(|| format!("{target}: {status}"))?;
             return Err(refusal.into());
         }
-        serde_json::from_slice(&bytes).context("the answer is not the JSON that was expected")
+        serde_json::from_slice(&bytes).context("unexpected JSON response")
     }
 }
 

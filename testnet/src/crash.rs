@@ -1,4 +1,4 @@
-//! Publishing from several clients at once while the hub is killed, and what must be there afterwards.
+//! Kills a hub during concurrent publishes, and checks that acknowledged objects survive.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ const OPENED_DEADLINE: Duration = Duration::from_secs(60);
 /// How long the acknowledgements before the kill may take.
 const ACKNOWLEDGED_DEADLINE: Duration = Duration::from_secs(120);
 
-/// When a hub is killed: after so many acknowledgements, and then so many milliseconds later.
+/// When to kill a hub: `then_ms` after the given number of acknowledgements.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Moment {
     pub(crate) acknowledged: usize,
@@ -39,7 +39,7 @@ impl Moment {
     }
 }
 
-/// What was promised before the kill.
+/// The outcome of the publishes around a kill.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Promises {
     /// Acknowledged objects.
@@ -93,7 +93,7 @@ pub(crate) fn kill_while_publishing(
             let over = clients.iter().all(|client| client.is_finished());
             Ok((over || acknowledged.load(Ordering::SeqCst) >= moment.acknowledged).then_some(()))
         });
-        // The moment itself is the point here: between two appends, or in the middle of one.
+        // This sleep varies where the kill lands: between appends or within one.
         std::thread::sleep(Duration::from_millis(moment.then_ms));
         reached.and(network.kill(victim))
     });
@@ -105,7 +105,7 @@ pub(crate) fn kill_while_publishing(
     Ok(promises)
 }
 
-/// Insists that every promise is kept at every hub: each leaf in the log and its mirrors, each object in each store.
+/// Checks that every acknowledged leaf and object is present at every hub.
 pub(crate) fn check_promises(network: &mut Network<'_>, publisher: usize, promises: &Promises) -> Result<()> {
     let country = &network.hub(publisher).site.country;
     for n in 0..network.hubs().count() {

@@ -15,7 +15,6 @@ pub(crate) fn of_network(topology: &Topology, group: &str, group_uuid: &str) -> 
     })
 }
 
-/// One hub.
 pub(crate) fn of_hub(site: &HubSite) -> Value {
     let url = |scheme: &str, port: u16| format!("{scheme}://127.0.0.1:{port}");
     let environment = token::environment(&token::configuration_file(site.token_directory()));

@@ -16,20 +16,20 @@ use crate::{description, founding};
 /// What to do with one hub.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Action {
-    /// Stop it in order, and wait until it has ended.
+    /// Shut the hub down gracefully, and wait until it has exited.
     Stop,
-    /// End it with SIGKILL, as in a crash.
+    /// Kill the hub with SIGKILL, as in a crash.
     Kill,
-    /// Start it, and wait until it answers.
+    /// Start the hub, and wait until it responds.
     Start,
-    /// Stop it and start it again.
+    /// Restart the hub.
     Restart,
-    /// Append to its configuration. If it runs, tell it to reload.
+    /// Append to the hub's configuration, and reload it if the hub is running.
     Configure {
         /// The lines to append.
         toml: String,
     },
-    /// Prepare a second machine for it, with the same token, an empty disk and other ports. Starts nothing.
+    /// Prepare a second machine for the hub, with the same token, an empty disk and other ports. Starts nothing.
     AddMachine {
         /// Directory of that machine; must not exist.
         directory: PathBuf,
@@ -134,7 +134,7 @@ fn end(site: &mut HubSite, signal: Signal) -> Result<()> {
     Ok(())
 }
 
-/// Process ids are used again: only a process with the hub's configuration on its command line is the hub.
+/// Finds the hub's process. Checks its command line, because process ids are reused.
 fn process_of(site: &HubSite) -> Option<Pid> {
     let pid = site.pid?;
     let line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;

@@ -1,4 +1,4 @@
-//! Copies of a stopped hub's directory: backups as an administrator makes them, and what goes wrong with them.
+//! Copies and restores the directory of a stopped hub.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -42,12 +42,11 @@ pub(crate) fn restore(from: &Path, to: &Path) -> Result<()> {
     copy(from, to)
 }
 
-/// Removes a directory.
 pub(crate) fn remove(directory: &Path) -> Result<()> {
     fs::remove_dir_all(directory).with_context(|| format!("cannot remove `{}`", directory.display()))
 }
 
-/// Ends the first contact of a hub by hand, where too few others are there to name its first roster.
+/// Marks a new hub's first roster as confirmed, for networks with too few peers to confirm it.
 pub(crate) fn confirm_roster(data: &Path) -> Result<()> {
-    std::fs::remove_file(data.join("roster/unconfirmed")).context("a new hub does not wait for others any more")
+    std::fs::remove_file(data.join("roster/unconfirmed")).context("cannot remove the marker `roster/unconfirmed`")
 }

@@ -1,13 +1,12 @@
-//! Polling with a deadline: how everything here waits. Never a bare sleep.
+//! Polling with a deadline. Use it instead of fixed sleeps.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-/// Pause between two looks.
 const POLL_PAUSE: Duration = Duration::from_millis(50);
 
-/// Calls `condition` until it gives a value, or fails with what was waited for and the last reason.
+/// Polls `condition` until it returns a value. A timeout error includes `what` and the last error.
 pub(crate) fn eventually<T>(
     what: &str,
     deadline: Duration,
@@ -23,8 +22,10 @@ pub(crate) fn eventually<T>(
         }
         if Instant::now() >= end {
             match last {
-                Some(error) => return Err(error.context(format!("waited {} s for {what}", deadline.as_secs()))),
-                None => bail!("waited {} s in vain for {what}", deadline.as_secs()),
+                Some(error) => {
+                    return Err(error.context(format!("timed out after {} s waiting for {what}", deadline.as_secs())));
+                }
+                None => bail!("timed out after {} s waiting for {what}", deadline.as_secs()),
             }
         }
         std::thread::sleep(POLL_PAUSE);

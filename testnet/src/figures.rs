@@ -1,4 +1,4 @@
-//! Figures of a running hub: from its metrics, and from the operating system.
+//! Reads a running hub's metrics and process statistics.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -30,7 +30,7 @@ pub(crate) fn resident_mib(pid: u32) -> Option<u64> {
     memory_mib(pid, "VmRSS:")
 }
 
-/// The most that it ever was.
+/// Peak resident memory of a process in MiB.
 pub(crate) fn peak_mib(pid: u32) -> Option<u64> {
     memory_mib(pid, "VmHWM:")
 }
@@ -57,7 +57,8 @@ fn memory_mib(pid: u32, line: &str) -> Option<u64> {
 }
 
 fn scrape(site: &HubSite) -> Result<String> {
-    let mut stream = TcpStream::connect(("127.0.0.1", site.metrics_port)).context("the metrics do not answer")?;
+    let mut stream =
+        TcpStream::connect(("127.0.0.1", site.metrics_port)).context("cannot connect to the metrics endpoint")?;
     stream.set_read_timeout(Some(METRICS_DEADLINE))?;
     stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
     let mut text = String::new();

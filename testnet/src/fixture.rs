@@ -1,4 +1,4 @@
-//! The events of the scenarios: our own, fictional, in documentation address ranges.
+//! Fictional MISP events for the scenarios, using documentation address ranges.
 
 use std::path::{Path, PathBuf};
 
@@ -6,9 +6,9 @@ use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-/// The event of the first-light story: 55 units under mixed TLP labels, one of them a victim.
+/// The event of the first-light scenario: 55 units under mixed TLP labels, one of them a victim.
 const BEACON: &str = include_str!("../fixtures/beacon-event.json");
-/// The sharing group that the event's TLP:AMBER attributes name, until the roster's takes its place.
+/// Placeholder for the sharing group of the TLP:AMBER attributes, replaced by the roster's group id.
 const GROUP_PLACEHOLDER: &str = "5c1ad0a1-7f3e-4d0b-8a36-0f6f2c9e4b17";
 /// UUID of the event.
 pub(crate) const BEACON_UUID: &str = "b3ac0e5e-5f0c-4c65-9d1e-0c5d3b7a9f10";
@@ -22,7 +22,7 @@ pub(crate) const VICTIM_VALUE: &str = "ws-0147.hospital.example.org";
 pub(crate) const GREEN_VALUE: &str = "192.0.2.44";
 /// A value that only the update of the event holds.
 pub(crate) const UPDATE_VALUE: &str = "third-stage.example.org";
-/// Seconds by which the update is younger.
+/// Time between the event and its update.
 const UPDATE_AFTER_S: u64 = 3_600;
 
 /// Writes the event, addressed to a group of the roster.
@@ -43,7 +43,7 @@ pub(crate) fn write_beacon_update(directory: &Path, group: &str) -> Result<PathB
     write(directory, "beacon-event-update.json", &event)
 }
 
-/// Writes [`small`]; gives its UUID and file.
+/// Writes the event from [`small`], and returns its UUID and path.
 pub(crate) fn write_small(directory: &Path, name: &str) -> Result<(String, PathBuf)> {
     let (uuid, event) = small(name);
     let file = write(directory, &format!("{name}.json"), &event)?;
@@ -65,7 +65,7 @@ pub(crate) fn small(name: &str) -> (String, Value) {
     (uuid, event)
 }
 
-/// Layers of [`layers`], each an attribute that fewer may see.
+/// The restriction levels used by [`layers`], from widest to narrowest.
 pub(crate) const LAYERS: [&str; 6] = ["clear", "green", "group", "amber", "strict", "red"];
 /// Title of [`secret`].
 pub(crate) const SECRET_TITLE: &str = "Kept inside the organisation";
@@ -129,7 +129,7 @@ fn write(directory: &Path, name: &str, event: &Value) -> Result<PathBuf> {
     Ok(path)
 }
 
-/// A UUID (version 8: by a rule of our own) for a name.
+/// Derives a UUID from a name, formatted as version 4.
 pub(crate) fn uuid_of(name: &str) -> String {
     let mut hex = data_encoding::HEXLOWER.encode(&Sha256::digest(name.as_bytes())[..16]);
     hex.replace_range(12..13, "4");
@@ -140,7 +140,7 @@ pub(crate) fn uuid_of(name: &str) -> String {
 /// A group id as MISP writes it.
 pub(crate) fn hyphenated(hex: &str) -> Result<String> {
     if hex.len() != 32 || !hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        bail!("`{hex}` is no group id");
+        bail!("invalid group id `{hex}`");
     }
     Ok(hyphens(hex))
 }

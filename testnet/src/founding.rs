@@ -26,13 +26,12 @@ pub(crate) struct GroupPlan<'a> {
 /// A founded consortium with all hubs enrolled.
 #[derive(Clone, Debug)]
 pub(crate) struct Founded {
-    /// Consortium id.
     pub(crate) consortium: String,
     /// Hexadecimal id of the group that was asked for.
     pub(crate) group: Option<String>,
 }
 
-/// Founds, enrols, and leaves every hub ready to start.
+/// Creates the consortium and enrols its hubs, without starting them.
 pub(crate) fn found(
     story: &Story,
     programs: &Programs,
@@ -40,7 +39,7 @@ pub(crate) fn found(
     group: Option<GroupPlan<'_>>,
 ) -> Result<Founded> {
     let office = Office { programs, topology };
-    let consortium = story.step("Found a consortium", || office.ceremony(story))?;
+    let consortium = story.step("Create a consortium", || office.ceremony(story))?;
     let hubs = topology.hubs.iter().map(|site| site.name.as_str()).collect::<Vec<_>>().join(", ");
     let group = story.step(&format!("Enrol {hubs}"), || office.enrol_all(story, &consortium, group))?;
     Ok(Founded { consortium, group })
@@ -56,7 +55,7 @@ fn next_roster(office: &Office<'_>, consortium: &str, version: u64, options: &[&
     Ok(office.roster(version))
 }
 
-/// Lists the next generation of a hub's log in a version of the roster; gives the chain's file.
+/// Adds the next generation of a hub's log to the roster. Returns the roster file.
 pub(crate) fn list_generation(
     programs: &Programs,
     topology: &Topology,
@@ -67,7 +66,7 @@ pub(crate) fn list_generation(
     next_roster(&Office { programs, topology }, consortium, version, &["--generation".as_ref(), request.as_os_str()])
 }
 
-/// Lists the new keys of a hub in a version of the roster; gives the chain's file.
+/// Adds a hub's new keys to the roster. Returns the roster file.
 pub(crate) fn list_renewal(
     programs: &Programs,
     topology: &Topology,
@@ -97,7 +96,7 @@ pub(crate) fn issue_again(
     std::fs::rename(welcome, site.directory.join("welcome.cbor")).context("cannot replace the welcome bundle")
 }
 
-/// Makes a version of the roster that changes nothing but its dates; gives the chain's file.
+/// Renews the roster without other changes. Returns the roster file.
 pub(crate) fn extend_roster(
     programs: &Programs,
     topology: &Topology,
@@ -107,7 +106,7 @@ pub(crate) fn extend_roster(
     next_roster(&Office { programs, topology }, consortium, version, &["--renew".as_ref()])
 }
 
-/// Makes a version of the roster in which a hub has a role; gives the chain's file.
+/// Assigns a role to a hub. Returns the roster file.
 pub(crate) fn give_role(
     programs: &Programs,
     topology: &Topology,
@@ -118,7 +117,7 @@ pub(crate) fn give_role(
     change_roster(programs, topology, consortium, version, &["--roles", &format!("{}={role}", site.country)])
 }
 
-/// Makes a version of the roster with these options of `cresset-pki roster next`; gives the chain's file.
+/// Runs `cresset-pki roster next` with `options` and signs the result. Returns the roster file.
 pub(crate) fn change_roster(
     programs: &Programs,
     topology: &Topology,
@@ -136,7 +135,7 @@ pub(crate) fn change_roster(
     Ok(office.roster(version))
 }
 
-/// Revokes a hub's certificates; gives the list's file.
+/// Revokes a hub's certificates. Returns the CRL file.
 pub(crate) fn revoke(
     programs: &Programs,
     topology: &Topology,
@@ -153,7 +152,7 @@ pub(crate) fn revoke(
     Ok(office.ceremony_directory().join("issuing.crl"))
 }
 
-/// Opens the issuing desk on a port. It follows the chain that [`show_desk`] gives it.
+/// Starts the issuing service, which follows the roster installed by [`show_desk`].
 pub(crate) fn open_desk(programs: &Programs, topology: &Topology, consortium: &str, port: u16) -> Result<Daemon> {
     let office = Office { programs, topology };
     let mut command = programs.daemon_command("cresset-pki", Lifetime::Story);
@@ -164,11 +163,11 @@ pub(crate) fn open_desk(programs: &Programs, topology: &Topology, consortium: &s
     Daemon::start(&mut command, &topology.issuing_authority.join("desk.log"))
 }
 
-/// Gives the issuing desk a newer chain.
+/// Installs a newer roster for the issuing service.
 pub(crate) fn show_desk(topology: &Topology, chain: &Path) -> Result<()> {
     let beside = desk_roster(topology).with_extension("new");
     std::fs::copy(chain, &beside)?;
-    std::fs::rename(&beside, desk_roster(topology)).context("cannot give the desk the roster")
+    std::fs::rename(&beside, desk_roster(topology)).context("cannot install the issuing service's roster")
 }
 
 fn desk_roster(topology: &Topology) -> PathBuf {
@@ -214,8 +213,8 @@ impl Office<'_> {
         let id = id.trim().to_owned();
         let place = if self.programs.softtoken.is_some() { "on its own PKCS#11 token" } else { "in files" };
         story.say(&format!(
-            "A root and an issuing authority, and {} officers of whom {} must sign every list of members (the \
-             roster). Each key was made {place}: ECDSA P-384 and, beside it, ML-DSA.",
+            "The consortium has a root CA, an issuing CA and {} officers, {} of whom must sign each list of members (the \
+             roster). Each key was generated {place}, for both ECDSA P-384 and ML-DSA.",
             self.topology.officers.len(),
             self.quorum()
         ));
@@ -225,9 +224,10 @@ impl Office<'_> {
 
     fn enrol_all(&self, story: &Story, consortium: &str, group: Option<GroupPlan<'_>>) -> Result<Option<String>> {
         for site in &self.topology.hubs {
-            self.request(site, consortium).with_context(|| format!("{} cannot ask to be enrolled", site.name))?;
+            self.request(site, consortium)
+                .with_context(|| format!("cannot create the enrolment request of {}", site.name))?;
         }
-        story.say("Each hub makes its keys and signs a request with all of them.");
+        story.say("Each hub generates its keys and signs an enrolment request with them.");
         let approvals = self.review_and_approve(consortium)?;
         story.say(&format!("{} officers review and approve each request.", self.quorum()));
         let group_id = self.next_roster(consortium, &approvals, group)?;
@@ -235,15 +235,15 @@ impl Office<'_> {
             self.admit(site, consortium).with_context(|| format!("{} cannot be admitted", site.name))?;
         }
         story.say(&format!(
-            "Roster version 1 lists {} hubs, signed by {} officers; each hub gets its certificate in a bundle that only \
-             its own key opens.",
+            "Roster version 1 lists {} hubs and is signed by {} officers. Each hub receives its certificate in a bundle \
+             that only it can decrypt.",
             self.topology.hubs.len(),
             self.quorum()
         ));
         if let Some(group) = group {
             story.say(&format!(
-                "It also holds the sharing group `{}` of {}, encrypted: who is not in it sees neither its members nor \
-                 how many they are.",
+                "The roster also defines the sharing group `{}` ({}). The group is encrypted, so other hubs see neither its \
+                 members nor its size.",
                 group.name,
                 group.members.join(" and ")
             ));
@@ -290,7 +290,7 @@ impl Office<'_> {
         Ok(approvals)
     }
 
-    /// Writes version 1 with every hub and the group; gives the group's id.
+    /// Writes roster version 1 with every hub and the group. Returns the group's id.
     fn next_roster(
         &self,
         consortium: &str,
@@ -315,7 +315,7 @@ impl Office<'_> {
         group.map(|_| group_id(&written)).transpose()
     }
 
-    /// A quorum signs a body, which becomes a version of the chain.
+    /// Has a quorum of officers sign `body`, and appends it to the roster chain.
     pub(crate) fn sign_and_assemble(&self, body: &Path, version: u64, consortium: &str) -> Result<()> {
         let before = version - 1;
         let mut assemble = self.programs.command("cresset-pki");
@@ -387,12 +387,12 @@ fn group_id(written: &Output) -> Result<String> {
     struct Written {
         changes: Vec<String>,
     }
-    let written: Written = serde_json::from_slice(&written.stdout).context("`roster next --json` answers otherwise")?;
+    let written: Written =
+        serde_json::from_slice(&written.stdout).context("unexpected output of `roster next --json`")?;
     let id = written.changes.iter().find_map(|change| change.strip_prefix("+ sharing group "));
     Ok(id.context("the new roster has no sharing group")?.trim().to_owned())
 }
 
-/// Configuration of a key holder.
 pub(crate) fn keyholder(directory: &Path) -> PathBuf {
     directory.join("keyholder.toml")
 }

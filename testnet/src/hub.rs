@@ -16,11 +16,11 @@ use crate::topology::HubSite;
 
 /// Exit code: durable, not yet signed.
 pub(crate) const PENDING: i32 = 3;
-/// Exit code: no such thing.
+/// Exit code: not found.
 pub(crate) const NOT_FOUND: i32 = 5;
 /// Exit code: the daemon does not answer.
 const UNREACHABLE: i32 = 8;
-/// Exit code: something does not verify, or only a backup has it.
+/// Exit code: verification failed, or the repair needs a backup.
 pub(crate) const INTEGRITY: i32 = 9;
 /// Leaves asked for at a time.
 const LEAVES_PER_CALL: u64 = 256;
@@ -32,12 +32,11 @@ pub(crate) struct Hub<'a> {
     pub(crate) site: &'a HubSite,
 }
 
-/// How a publish ended.
 #[derive(Clone, Debug)]
 pub(crate) enum PublishOutcome {
-    /// Exit 0 or 3: from now on nothing may lose it.
+    /// Exit code 0 or 3: the object is durable.
     Acknowledged(Published),
-    /// Any other end: nothing was promised.
+    /// Any other result: the object may or may not be stored.
     Refused,
 }
 
@@ -46,7 +45,7 @@ impl<'a> Hub<'a> {
         Self { programs, site }
     }
 
-    /// `cresset --config ... ARGUMENTS`, with the hub's token in sight.
+    /// Builds `cresset --config ... ARGUMENTS`, with the environment for the hub's token.
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         self.prepare(self.programs.command("cresset"), arguments)
     }
@@ -58,12 +57,11 @@ impl<'a> Hub<'a> {
         command
     }
 
-    /// Runs a command to its end.
     pub(crate) fn run(&self, arguments: &[&str], accepted: &[i32]) -> Result<Output> {
         run(&mut self.command(arguments), accepted).with_context(|| self.failed())
     }
 
-    /// Whether the daemon gives any answer, be it an error.
+    /// Whether the daemon responds, even with an error.
     pub(crate) fn answers(&self) -> Result<bool> {
         Ok(output(&mut self.command(&["status"]))?.status.code() != Some(UNREACHABLE))
     }
@@ -81,13 +79,13 @@ impl<'a> Hub<'a> {
         Ok(self.ask::<Evidence>(&["evidence"])?.evidence)
     }
 
-    /// Publishes a file and insists on an acknowledgement.
+    /// Publishes a file, and fails unless it is acknowledged.
     pub(crate) fn publish(&self, file: &Path, options: &[&str]) -> Result<Published> {
         let output = run(&mut self.publish_command(file, options), &[0, PENDING]).with_context(|| self.failed())?;
         parse(&output)
     }
 
-    /// Publishes a file while anything may happen to the hub.
+    /// Publishes a file, tolerating a rejection or a crash of the hub.
     pub(crate) fn try_publish(&self, file: &Path, options: &[&str]) -> Result<PublishOutcome> {
         let output = output(&mut self.publish_command(file, options))?;
         match output.status.code() {
@@ -142,7 +140,6 @@ impl<'a> Hub<'a> {
         parse(&run(command.arg(directory), &[0]).with_context(|| self.failed())?)
     }
 
-    /// Looks through everything that the hub keeps.
     pub(crate) fn fsck(&self) -> Result<Fsck> {
         parse(&self.run(&["--json", "log", "fsck"], &[0, INTEGRITY])?)
     }
@@ -167,7 +164,7 @@ impl<'a> Hub<'a> {
         let mut command = self.command(&["--json", "recover"]);
         command.arg("--recovery-key").arg(self.site.directory.join("recovery.key"));
         command.arg("--welcome").arg(self.site.directory.join("welcome.cbor"));
-        // 3: something did not come back, and the answer says what.
+        // Exit code 3 means a partial recovery; the output lists what is missing.
         parse(&run(&mut command, &[0, PENDING]).with_context(|| self.failed())?)
     }
 
@@ -178,7 +175,7 @@ impl<'a> Hub<'a> {
         Ok(())
     }
 
-    /// Asks for new keys of one kind, encryption keys from now on.
+    /// Writes a renewal request for one kind of key. New encryption keys take effect immediately.
     pub(crate) fn renew(&self, keys: &str, request: &Path) -> Result<()> {
         let mut command = self.command(&["renew", "--keys", keys, "--at-once", "-o"]);
         command.arg(request).arg("--recovery-out").arg(self.site.directory.join("recovery.supplement"));
@@ -186,20 +183,18 @@ impl<'a> Hub<'a> {
         Ok(())
     }
 
-    /// Asks for a certificate, or for nothing but the keys in use where officers list the request.
+    /// Writes a renewal request that keeps the current keys.
     pub(crate) fn renew_certificate(&self, request: &Path) -> Result<()> {
         let mut command = self.command(&["renew", "--certificate-only", "-o"]);
         run(command.arg(request), &[0]).with_context(|| self.failed())?;
         Ok(())
     }
 
-    /// Obeys a revocation list.
     pub(crate) fn import_revocations(&self, file: &Path) -> Result<()> {
         run(self.command(&["crl", "import"]).arg(file), &[0]).with_context(|| self.failed())?;
         Ok(())
     }
 
-    /// Adopts a roster file.
     pub(crate) fn import_roster(&self, file: &Path) -> Result<()> {
         run(self.command(&["roster", "import"]).arg(file), &[0]).with_context(|| self.failed())?;
         Ok(())
@@ -211,12 +206,12 @@ impl<'a> Hub<'a> {
         command
     }
 
-    /// What a command prints for people.
+    /// Runs a command and returns its text output.
     pub(crate) fn text(&self, arguments: &[&str]) -> Result<String> {
         Ok(String::from_utf8_lossy(&self.run(arguments, &[0])?.stdout).into_owned())
     }
 
-    /// What a command prints with `--json`.
+    /// Runs a command with `--json` and parses its output.
     pub(crate) fn ask<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<T> {
         let arguments: Vec<&str> = std::iter::once("--json").chain(arguments.iter().copied()).collect();
         parse(&self.run(&arguments, &[0])?)
@@ -228,5 +223,5 @@ impl<'a> Hub<'a> {
 }
 
 fn parse<T: DeserializeOwned>(output: &Output) -> Result<T> {
-    serde_json::from_slice(&output.stdout).context("the answer is not the JSON that was expected")
+    serde_json::from_slice(&output.stdout).context("unexpected JSON output")
 }

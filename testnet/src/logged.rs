@@ -1,4 +1,4 @@
-//! When a hub did something, by its own log file: its clock is this machine's, and nothing has to be polled in step.
+//! Reads event times from a hub's service log, which avoids polling. Test hubs share this machine's clock.
 
 use anyhow::{Context, Result};
 use jiff::Timestamp;

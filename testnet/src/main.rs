@@ -1,4 +1,4 @@
-//! Test networks: real hubs on one machine, simulated hubs by the thousand, scenarios, and a test that kills.
+//! Test networks on one machine: real and simulated hubs, scenarios, benchmarks and crash tests.
 //!
 //! Real hubs are the shipped programs as child processes, driven through their command lines as an operator would. Each hub
 //! and officer has a software token of its own. Nothing here belongs on a machine that holds real keys: the PINs are fixed.
@@ -43,7 +43,7 @@ mod withdrawal;
 
 use cresset_sim as sim;
 
-/// A simulation allocates on every event: a fifth of its time with the allocator of the C library.
+/// The simulator allocates on every event, and would spend a fifth of its time in the system allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -52,25 +52,25 @@ impl Query {
         let mut said = Vec::from_iter(self.hubs.iter().map(said));
         said.sort();
         let said = said.join(", ");
-        ensure!(self.verdict == verdict && said == hubs, "it is {} ({said}), not {verdict} ({hubs})", self.verdict);
+        ensure!(self.verdict == verdict && said == hubs, "got {} ({said}), expected {verdict} ({hubs})", self.verdict);
         Ok(self)
     }
 }
 
-/// Gives the first `count` hubs the role `matching`.
+/// Assigns the role `matching` to the first `count` hubs.
 pub(crate) fn give_roles(consortium: &mut Consortium<'_>, count: usize) -> Result<()> {
     let hubs = consortium.network.hubs().take(count);
     consortium.change_roster(&Vec::from_iter(hubs.map(|hub| format!("--roles={}=matching", hub.site.country))))
 }
 
-/// Writes values into a file, and publishes that for matching alone; gives the object's UUID.
+/// Publishes `values` for private matching only. Returns the object's UUID.
 pub(crate) fn hold(hub: Hub<'_>, file: &Path, values: &[String]) -> Result<String> {
     std::fs::write(file, values.join("\n"))?;
     let published = hub.publish(file, &["--format", "list", "--label", "amber+strict", "--matchable"])?;
     Ok(published.objects.into_iter().next().context("nothing was published")?.uuid)
 }
 
-/// Replaces a holder's offer, and waits until the asker has it; gives the number of its values.
+/// Refreshes a holder's offer and waits until the querying hub has it. Returns its number of values.
 pub(crate) fn refresh(network: &mut Network<'_>, holder: usize, asker: usize) -> Result<u64> {
     let offer: Value = network.hub(holder).ask(&["match", "refresh"])?;
     let country = network.hub(holder).site.country.as_str();
@@ -82,7 +82,7 @@ pub(crate) fn refresh(network: &mut Network<'_>, holder: usize, asker: usize) ->
     offer["values"].as_u64().context("the offer has no number of values")
 }
 
-/// Runs `cresset match ask` or `show`, whose exit code must tell the verdict.
+/// Runs `cresset match ask` or `show`, and checks that the exit code agrees with the verdict.
 pub(crate) fn query(hub: Hub<'_>, arguments: &[&str]) -> Result<Query> {
     let output = hub.run(&[&["--json", "match"], arguments].concat(), &[0, PENDING, NOT_FOUND])?;
     let query: Query = serde_json::from_slice(&output.stdout).with_context(|| {

@@ -21,7 +21,6 @@ const LOG_LINES: usize = 12;
 /// Hubs as child processes. Dropping it kills those that run.
 #[derive(Debug)]
 pub(crate) struct Network<'a> {
-    /// What each hub runs.
     programs: Vec<&'a Programs>,
     topology: &'a Topology,
     daemons: Vec<Option<Daemon>>,
@@ -47,7 +46,6 @@ impl<'a> Network<'a> {
         self.programs.clone().into_iter().zip(&self.topology.hubs).map(|(programs, site)| Hub::new(programs, site))
     }
 
-    /// The hub of a number.
     pub(crate) fn hub(&self, n: usize) -> Hub<'a> {
         Hub::new(self.programs[n], &self.topology.hubs[n])
     }
@@ -57,7 +55,6 @@ impl<'a> Network<'a> {
         self.programs[n] = programs;
     }
 
-    /// Process id of a hub.
     pub(crate) fn pid(&self, n: usize) -> Option<u32> {
         self.daemons[n].as_ref().map(Daemon::pid)
     }
@@ -68,11 +65,11 @@ impl<'a> Network<'a> {
         self.wait_until_answering(n)
     }
 
-    /// Starts a hub that may refuse to start: false if it ended before it gave any answer.
+    /// Starts a hub. Returns false if it exits before responding.
     pub(crate) fn try_restart(&mut self, n: usize) -> Result<bool> {
         self.launch(n)?;
         let hub = self.hub(n);
-        let daemon = self.daemons[n].as_mut().context("the hub does not run")?;
+        let daemon = self.daemons[n].as_mut().context("the hub is not running")?;
         eventually(&format!("{} to answer or to end", hub.site.name), START_DEADLINE, || match daemon.ended()? {
             Some(_) => Ok(Some(false)),
             None => Ok(hub.answers()?.then_some(true)),
@@ -86,18 +83,16 @@ impl<'a> Network<'a> {
         (0..self.daemons.len()).try_for_each(|n| self.wait_until_answering(n))
     }
 
-    /// SIGTERM and an orderly end.
+    /// Stops a hub gracefully with SIGTERM.
     pub(crate) fn stop(&mut self, n: usize) -> Result<()> {
-        let daemon = self.daemons[n].take().context("the hub does not run")?;
-        daemon.stop().with_context(|| explain(&self.topology.hubs[n], "does not stop"))
+        let daemon = self.daemons[n].take().context("the hub is not running")?;
+        daemon.stop().with_context(|| explain(&self.topology.hubs[n], "did not stop"))
     }
 
-    /// SIGKILL.
     pub(crate) fn kill(&mut self, n: usize) -> Result<()> {
-        self.daemons[n].take().context("the hub does not run")?.kill()
+        self.daemons[n].take().context("the hub is not running")?.kill()
     }
 
-    /// Stops all that run.
     pub(crate) fn stop_all(&mut self) -> Result<()> {
         (0..self.daemons.len())
             .filter(|n| self.daemons[*n].is_some())
@@ -149,7 +144,7 @@ impl<'a> Network<'a> {
         Ok(())
     }
 
-    /// Polls a hub until it gives a value; an error shows the end of its log file, or how it ended.
+    /// Polls hub `n` until the condition returns a value. Errors include the tail of its service log.
     pub(crate) fn wait<T>(
         &mut self,
         n: usize,
@@ -169,12 +164,12 @@ impl<'a> Network<'a> {
         match (waited, died) {
             (Ok(Some(value)), _) => Ok(value),
             (_, Some(status)) => bail!("{}", explain(hub.site, &format!("ended with {status}"))),
-            (Ok(None), None) => bail!("{}", explain(hub.site, "is gone")),
-            (Err(error), None) => Err(error.context(explain(hub.site, "does not get there"))),
+            (Ok(None), None) => bail!("{}", explain(hub.site, "is not running")),
+            (Err(error), None) => Err(error.context(explain(hub.site, "did not reach the expected state"))),
         }
     }
 
-    /// Lets every hub outlive this process; gives their process ids.
+    /// Leaves the hubs running after this process exits. Returns their process ids.
     pub(crate) fn detach(mut self) -> Vec<Option<u32>> {
         self.daemons.iter_mut().map(|daemon| daemon.take().map(Daemon::detach)).collect()
     }
@@ -191,7 +186,7 @@ impl<'a> Network<'a> {
             command = in_namespace(namespace.holder, &command);
         }
         let daemon = Daemon::start(&mut command, &hub.site.log());
-        self.daemons[n] = Some(daemon.with_context(|| explain(hub.site, "does not start"))?);
+        self.daemons[n] = Some(daemon.with_context(|| explain(hub.site, "did not start"))?);
         Ok(())
     }
 
@@ -201,7 +196,7 @@ impl<'a> Network<'a> {
     }
 }
 
-/// Which hub, where its log file is, and how that ends.
+/// Formats an error with the hub's name and the tail of its service log.
 pub(crate) fn explain(site: &HubSite, what: &str) -> String {
     let log = std::fs::read(site.log()).unwrap_or_default();
     let log = String::from_utf8_lossy(&log);

@@ -1,4 +1,4 @@
-//! What officers sign about a hub: suspensions, their early ends, removals.
+//! Officer commands that suspend, reinstate and remove hubs.
 
 use std::path::{Path, PathBuf};
 
@@ -25,14 +25,14 @@ impl Officers<'_> {
         self.state(officer, command, file)
     }
 
-    /// The same officer lifts that.
+    /// Lifts a suspension, as the officer who issued it.
     pub(crate) fn reinstate(&self, officer: usize, suspension: &Path, file: &Path) -> Result<()> {
         let mut command = self.programs.command("cresset-pki");
         command.arg("reinstate").arg(suspension);
         self.state(officer, command, file)
     }
 
-    /// A quorum removes a hub; gives the chain's file.
+    /// Removes a hub from the roster. Returns the roster file.
     pub(crate) fn remove(&mut self, hub: &HubSite) -> Result<PathBuf> {
         let next = self.version + 1;
         let body = self.topology.root.join(format!("roster-{next}.body.cbor"));

@@ -9,7 +9,6 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use cresset_protocol::sync::heartbeat::SLOT_S;
 
-/// See there.
 const SHIFTED_CLOCK: &str = include_str!("../shim/shifted_clock.c");
 const DAY_SECONDS: i64 = 86_400;
 
@@ -25,17 +24,17 @@ pub(crate) fn build(directory: &Path, name: &str, source: &str) -> Result<PathBu
     Ok(library)
 }
 
-/// A wall clock that daemons share and a story turns.
+/// A fake wall clock, shared by the daemons and set by the scenario.
 #[derive(Clone, Debug)]
 pub(crate) struct ShiftedClock {
     library: PathBuf,
     file: PathBuf,
-    /// Whether commands go by it, too.
+    /// Whether one-off commands use this clock too.
     pub(crate) is_for_all_programs: bool,
 }
 
 impl ShiftedClock {
-    /// On time at first.
+    /// Creates a clock with no offset.
     pub(crate) fn create(directory: &Path) -> Result<Self> {
         let library = build(directory, "shifted_clock", SHIFTED_CLOCK)?;
         let clock = Self { library, file: directory.join("clock"), is_for_all_programs: false };
@@ -44,8 +43,8 @@ impl ShiftedClock {
         Ok(clock)
     }
 
-    /// For all programs, and set back to the first minute of a ten-minute slot. What hubs write at the end of a slot is lost if their
-    /// disks go back to an earlier state, so a story with such accidents must not run into one by chance.
+    /// A clock for all programs, set to the first minute of a ten-minute slot. Scenarios that roll disks back must not cross a slot
+    /// boundary by chance, because the leaves written there would be lost.
     pub(crate) fn early_in_a_slot(directory: &Path) -> Result<Self> {
         const INTO_SLOT_S: i64 = 30;
         let clock = Self::create(directory)?.for_all_programs();
@@ -59,12 +58,12 @@ impl ShiftedClock {
         self.set_to(self.now()? + SLOT_S.cast_signed())
     }
 
-    /// The same for commands as for daemons, so that keys and certificates are made at its time.
+    /// Applies the clock to commands too, so that keys and certificates carry the shifted time.
     pub(crate) fn for_all_programs(self) -> Self {
         Self { is_for_all_programs: true, ..self }
     }
 
-    /// Lets it be so many days later than it is.
+    /// Sets the clock `days` ahead of real time.
     pub(crate) fn set_ahead(&self, days: i64) -> Result<()> {
         self.set_offset(days * DAY_SECONDS)
     }
@@ -86,7 +85,7 @@ impl ShiftedClock {
         Ok(file.write_all_at(&seconds.to_ne_bytes(), 0)?)
     }
 
-    /// What a daemon needs to go by it.
+    /// The environment variables that make a process use this clock.
     pub(crate) fn environment(&self) -> [(&'static str, OsString); 2] {
         [("LD_PRELOAD", self.library.clone().into()), ("SHIFTED_CLOCK", self.file.clone().into())]
     }

@@ -26,9 +26,9 @@ pub(crate) const STOP_DEADLINE: Duration = Duration::from_secs(60);
 /// Whether a daemon ends with this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lifetime {
-    /// It does.
+    /// The daemon is killed when this process exits.
     Story,
-    /// It goes on (`cresset-testnet up`).
+    /// The daemon keeps running (`cresset-testnet up`).
     Detached,
 }
 
@@ -38,7 +38,7 @@ pub(crate) struct Programs {
     directory: PathBuf,
     /// The PKCS#11 module of the demonstration's tokens; `None` keeps all keys in files.
     pub(crate) softtoken: Option<PathBuf>,
-    /// The clock that daemons go by, if not the machine's.
+    /// A fake clock for the daemons.
     pub(crate) clock: Option<ShiftedClock>,
     /// Whether a daemon writes its allocator's totals to its log when it ends.
     pub(crate) reports_allocations: bool,
@@ -50,7 +50,7 @@ impl Programs {
         let programs = Self::with_keys_in_files()?;
         let softtoken = std::env::var_os("CRESSET_SOFTTOKEN").map(PathBuf::from).filter(|path| path.is_file());
         let softtoken =
-            softtoken.context("the software token is not there\nhint: make softtoken, or set CRESSET_SOFTTOKEN")?;
+            softtoken.context("software token not found\nhint: make softtoken, or set CRESSET_SOFTTOKEN")?;
         Ok(Self { softtoken: Some(softtoken), ..programs })
     }
 
@@ -63,16 +63,15 @@ impl Programs {
         Ok(Self { softtoken, ..Self::with_keys_in_files()? })
     }
 
-    /// The directory of the programs.
     pub(crate) fn directory(&self) -> &Path {
         &self.directory
     }
 
-    /// The same without tokens, for networks whose keys do not matter.
+    /// Finds the programs, and keeps keys in files instead of tokens.
     pub(crate) fn with_keys_in_files() -> Result<Self> {
         let beside = || Some(std::env::current_exe().ok()?.parent()?.to_owned());
         let directory = std::env::var_os("CRESSET_BIN").map(PathBuf::from).or_else(beside);
-        let directory = directory.context("cannot tell where the programs are\nhint: set CRESSET_BIN")?;
+        let directory = directory.context("cannot locate the programs\nhint: set CRESSET_BIN")?;
         Self::in_directory(&directory)
     }
 
@@ -90,7 +89,6 @@ impl Programs {
         Ok(Self { directory, softtoken: None, clock: None, reports_allocations: false })
     }
 
-    /// A command for one of the programs.
     pub(crate) fn command(&self, program: &str) -> Command {
         let mut command = Command::new(self.directory.join(program));
         command.stdin(Stdio::null());
@@ -98,7 +96,6 @@ impl Programs {
         command
     }
 
-    /// The same for a daemon.
     pub(crate) fn daemon_command(&self, program: &str, lifetime: Lifetime) -> Command {
         let mut command = match lifetime {
             Lifetime::Story => mortal_command(&self.directory.join(program)),
@@ -111,14 +108,13 @@ impl Programs {
     }
 }
 
-/// What the packaged service sets for the hub.
+/// The environment variables of the packaged systemd unit.
 fn service_environment() -> impl Iterator<Item = (&'static str, &'static str)> {
     let settings = SERVICE.lines().filter_map(|line| line.strip_prefix("Environment="));
     settings.flat_map(str::split_whitespace).filter_map(|setting| setting.split_once('='))
 }
 
-/// A command for a program that is killed with this process where `setpriv` (util-linux) is there to arrange it, so that an
-/// interrupted story leaves nothing running either.
+/// Builds a command that is killed when this process dies, if `setpriv` is installed, so that an interrupted run leaves no orphans.
 pub(crate) fn mortal_command(program: &Path) -> Command {
     let setpriv = Path::new("/usr/bin/setpriv");
     let mut command = Command::new(if setpriv.is_file() { setpriv } else { program });
@@ -137,7 +133,7 @@ pub(crate) fn in_namespace(holder: u32, command: &Command) -> Command {
     entered
 }
 
-/// Runs a command to its end and insists on one of the given exit codes.
+/// Runs a command, and fails unless its exit code is in `accepted`.
 pub(crate) fn run(command: &mut Command, accepted: &[i32]) -> Result<Output> {
     let line = describe(command);
     let output = output(command).with_context(|| format!("cannot run {line}"))?;
@@ -156,7 +152,7 @@ pub(crate) fn output(command: &mut Command) -> Result<Output> {
     std::thread::spawn(move || sender.send(child.wait_with_output()));
     let Ok(output) = ended.recv_timeout(COMMAND_DEADLINE) else {
         kill_process(process, Signal::KILL)?;
-        bail!("waited {} s in vain for it to end", COMMAND_DEADLINE.as_secs());
+        bail!("the command timed out after {} s", COMMAND_DEADLINE.as_secs());
     };
     Ok(output?)
 }
@@ -178,18 +174,16 @@ impl Daemon {
     /// Starts a daemon that logs into a file (appended).
     pub(crate) fn start(command: &mut Command, log: &Path) -> Result<Self> {
         let log = File::options().create(true).append(true).open(log).with_context(|| format!("{}", log.display()))?;
-        // A group of its own: interrupting the story must not look to the daemons like an operator's orderly stop.
+        // Use a separate process group, so that Ctrl-C does not shut the daemons down gracefully.
         command.process_group(0).stdout(log.try_clone()?).stderr(log);
         let child = command.spawn().context("cannot start the daemon")?;
         Ok(Self { child })
     }
 
-    /// Its process id.
     pub(crate) fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// How it ended, if it did.
     pub(crate) fn ended(&mut self) -> Result<Option<ExitStatus>> {
         Ok(self.child.try_wait()?)
     }

@@ -1,4 +1,4 @@
-//! What a run tells: numbered steps with their seconds, short lines, tables. Legible without colour, at most 100 columns.
+//! Progress output of a scenario: numbered, timed steps with paragraphs and tables, within 100 columns.
 
 use std::cell::Cell;
 use std::time::Instant;
@@ -9,7 +9,6 @@ use anyhow::{Context, Result};
 const WIDTH: usize = 100;
 const INDENT: &str = "    ";
 
-/// A story as it is told.
 #[derive(Debug)]
 pub(crate) struct Story {
     began: Instant,
@@ -22,17 +21,16 @@ impl Story {
         Self { began: Instant::now(), steps: Cell::new(0), print: |line| println!("{line}") }
     }
 
-    /// Leaves the standard output to a program that reads it.
+    /// Prints to standard error, which keeps standard output free for JSON.
     pub(crate) fn on_stderr() -> Self {
         Self { print: |line| eprintln!("{line}"), ..Self::new() }
     }
 
-    /// For a part that another story tells in one step.
     pub(crate) fn silent() -> Self {
         Self { print: |_| (), ..Self::new() }
     }
 
-    /// Tells a step: its title, what it says while it runs, its seconds.
+    /// Prints a step's title, runs `body`, and prints the elapsed time.
     pub(crate) fn step<T>(&self, title: &str, body: impl FnOnce() -> Result<T>) -> Result<T> {
         self.steps.set(self.steps.get() + 1);
         let number = self.steps.get();
@@ -58,7 +56,7 @@ impl Story {
         render(rows, WIDTH - INDENT.len()).iter().for_each(|line| (self.print)(&format!("{INDENT}{line}")));
     }
 
-    /// Seconds since the story began.
+    /// Seconds since the scenario began.
     pub(crate) fn seconds(&self) -> f64 {
         self.began.elapsed().as_secs_f64()
     }

@@ -1,5 +1,5 @@
-//! Software tokens: each hub, officer and authority has one of its own. Those of the softtoken are databases in their folders; SoftHSM,
-//! which can take its place (`CRESSET_SOFTTOKEN`), keeps all in one.
+//! Software tokens, one per hub, officer and CA. The softtoken keeps a database in each directory; SoftHSM (selected by
+//! `CRESSET_SOFTTOKEN`) keeps all tokens in one.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -20,25 +20,25 @@ pub(crate) fn environment_hint() -> String {
     variables.map(|(name, file)| format!("{name}={}", file.display())).join(" ")
 }
 
-/// The module's configuration file for the token of a folder.
+/// The module's configuration file for the token of a directory.
 pub(crate) fn configuration_file(directory: &Path) -> PathBuf {
     directory.join("token.conf")
 }
 
-/// Makes the token of a folder, unless keys are in files.
+/// Makes the token of a directory, unless keys are in files.
 pub(crate) fn create(programs: &Programs, directory: &Path, label: &str) -> Result<()> {
     write_configuration(&configuration_file(directory), &[directory])?;
     let Some(module) = &programs.softtoken else { return Ok(()) };
     let mut command = programs.command("cresset-pki");
     command.args(["token", "init", "--label", label, "--module"]).arg(module);
-    // A test network needs no second person for a forgotten PIN: one file is both.
+    // Test networks use the same PIN for the user and the security officer.
     command.arg("--so-pin-file").arg(pin_file(directory)).arg("--pin-file").arg(pin_file(directory));
     run(with_token(&mut command, &configuration_file(directory)), &[0])
         .with_context(|| format!("cannot make the token `{label}`"))?;
     Ok(())
 }
 
-/// Writes a configuration with the tokens of several folders, for a process that needs them all at once.
+/// Writes a configuration with the tokens of several directories, for a process that needs them all at once.
 pub(crate) fn write_configuration(path: &Path, directories: &[&Path]) -> Result<()> {
     let slots =
         (1..).zip(directories).map(|(slot, directory)| (slot, directory.join("token.sqlite"))).collect::<Vec<_>>();
@@ -56,7 +56,7 @@ pub(crate) fn with_token<'a>(command: &'a mut Command, configuration: &Path) -> 
     command.envs(environment(configuration))
 }
 
-/// The variables that do so.
+/// The environment variables that select a token configuration.
 pub(crate) fn environment(configuration: &Path) -> [(&'static str, PathBuf); 2] {
     [(CONFIGURATION_VARIABLE, configuration.to_owned()), (SOFTHSM_VARIABLE, softhsm_file(configuration))]
 }

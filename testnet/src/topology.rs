@@ -1,4 +1,4 @@
-//! The directory of a test network: one folder per hub and officer, free loopback ports, generated configuration.
+//! The directory of a test network: one directory per hub and officer, free loopback ports, generated configuration.
 
 use std::collections::BTreeMap;
 use std::fs::{DirBuilder, OpenOptions};
@@ -57,11 +57,11 @@ pub(crate) struct Topology {
     pub(crate) root: PathBuf,
     /// The hubs, by default in the order of [`COUNTRIES`].
     pub(crate) hubs: Vec<HubSite>,
-    /// Officers' folders.
+    /// Officers' directories.
     pub(crate) officers: Vec<PathBuf>,
-    /// Folder of the root authority's token.
+    /// Directory of the root authority's token.
     pub(crate) root_authority: PathBuf,
-    /// Folder of the issuing authority's token.
+    /// Directory of the issuing authority's token.
     pub(crate) issuing_authority: PathBuf,
     /// Consortium id, once founded.
     pub(crate) consortium: Option<String>,
@@ -72,11 +72,10 @@ pub(crate) struct Topology {
 pub(crate) struct HubSite {
     /// Two letters.
     pub(crate) country: String,
-    /// The country's name, for stories.
+    /// The country's name, for output.
     pub(crate) name: String,
     /// DNS name; never resolved, the roster holds loopback addresses.
     pub(crate) domain: String,
-    /// Its folder.
     pub(crate) directory: PathBuf,
     /// Port towards the other hubs.
     pub(crate) port: u16,
@@ -84,9 +83,8 @@ pub(crate) struct HubSite {
     pub(crate) network: String,
     /// A second endpoint for the roster: port and label.
     pub(crate) elsewhere: Option<(u16, String)>,
-    /// Port of the metrics.
     pub(crate) metrics_port: u16,
-    /// Port of the national side.
+    /// Port of the national HTTPS API.
     pub(crate) national_port: u16,
     /// Port of the console, if it has one.
     #[serde(default)]
@@ -94,13 +92,13 @@ pub(crate) struct HubSite {
     /// API keys of the accounts that `up` added, by name.
     #[serde(default)]
     pub(crate) accounts: BTreeMap<String, String>,
-    /// For a second machine of a hub: the folder of the first, which has the token and the certificate.
+    /// For a second machine of a hub: the directory of the first, which has the token and the certificate.
     #[serde(skip)]
     pub(crate) first_machine: Option<PathBuf>,
-    /// PostgreSQL servers that hold it; none for the embedded store.
+    /// PostgreSQL servers; empty for the embedded store.
     #[serde(default)]
     pub(crate) postgres: Vec<String>,
-    /// Process id, where it was left running.
+    /// Process id, if the hub was left running.
     pub(crate) pid: Option<u32>,
     /// Where it runs, if not on this machine's loopback interface.
     #[serde(skip)]
@@ -110,14 +108,14 @@ pub(crate) struct HubSite {
 /// A network namespace for one hub.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Namespace {
-    /// A process in it.
+    /// Id of the process that keeps the namespace alive.
     pub(crate) holder: u32,
     /// The hub's address.
     pub(crate) address: Ipv4Addr,
 }
 
 impl Topology {
-    /// Lays out the folders of a new network.
+    /// Lays out the directories of a new network.
     pub(crate) fn create(root: &Path, hubs: usize, officers: usize) -> Result<Self> {
         if hubs == 0 || hubs > HUBS_MAX {
             bail!("a test network has 1 to {HUBS_MAX} hubs, not {hubs}");
@@ -126,7 +124,7 @@ impl Topology {
         Self::of_countries(root, &countries, officers)
     }
 
-    /// The same with the hubs of these countries, so that two networks can be told apart.
+    /// Creates the directories for a network with the given countries.
     pub(crate) fn of_countries(root: &Path, countries: &[&str], officers: usize) -> Result<Self> {
         let mut hubs = Vec::new();
         for wanted in countries {
@@ -172,7 +170,7 @@ impl Topology {
 }
 
 impl HubSite {
-    /// A hub with a new folder below `root`, and free ports.
+    /// A hub with a new directory below `root`, and free ports.
     pub(crate) fn create(root: &Path, country: &str, name: &str) -> Result<Self> {
         let directory = root.join(country.to_lowercase());
         make_token_folder(&directory)?;
@@ -205,7 +203,6 @@ impl HubSite {
         self.namespace.map_or(Ipv4Addr::LOCALHOST, |namespace| namespace.address)
     }
 
-    /// The hub's configuration file.
     pub(crate) fn config(&self) -> PathBuf {
         self.directory.join("cresset.toml")
     }
@@ -215,12 +212,11 @@ impl HubSite {
         self.directory.join("api.sock")
     }
 
-    /// Everything that the hub keeps.
     pub(crate) fn data(&self) -> PathBuf {
         self.directory.join("data")
     }
 
-    /// The same hub in another folder, with ports of its own: what a forgotten stand-by is.
+    /// A duplicate of this hub in another directory and on other ports, like a forgotten standby.
     pub(crate) fn twin(&self, directory: PathBuf) -> Result<Self> {
         let [port, metrics_port, national_port] = ports::take_many()?;
         Ok(Self { directory, port, metrics_port, national_port, pid: None, ..self.clone() })
@@ -248,17 +244,16 @@ impl HubSite {
         [self.port, self.metrics_port, self.national_port].into_iter().chain(self.console_port)
     }
 
-    /// The folder with its token.
+    /// The directory with its token.
     pub(crate) fn token_directory(&self) -> &Path {
         self.first_machine.as_ref().unwrap_or(&self.directory)
     }
 
-    /// The certificate of its national side, which every machine of the hub shows.
+    /// The national API's certificate, shared by all machines of the hub.
     pub(crate) fn certificate(&self) -> PathBuf {
         self.token_directory().join("data/national/certificate.pem")
     }
 
-    /// Its log file.
     pub(crate) fn log(&self) -> PathBuf {
         self.directory.join("hub.log")
     }
@@ -282,7 +277,7 @@ impl HubSite {
             .with_context(|| format!("cannot write `{}`", self.config().display()))
     }
 
-    /// Writes the configuration of a hub whose keys are in its folder, on a softtoken or in files.
+    /// Writes the configuration of a hub whose keys are in its directory, on a softtoken or in files.
     pub(crate) fn write_config(&self, softtoken: &Option<PathBuf>) -> Result<()> {
         let directory = self.directory.display();
         let text = format!(
@@ -317,7 +312,7 @@ impl HubSite {
     }
 }
 
-/// `[keys]` for the softtoken of a folder, or for files in it.
+/// `[keys]` for the softtoken of a directory, or for files in it.
 pub(crate) fn keystore_toml(directory: &Path, softtoken: &Option<PathBuf>, label: &str) -> String {
     match softtoken {
         Some(module) => format!(
@@ -331,12 +326,12 @@ pub(crate) fn keystore_toml(directory: &Path, softtoken: &Option<PathBuf>, label
     }
 }
 
-/// The PIN file of a folder.
+/// The PIN file of a directory.
 pub(crate) fn pin_file(directory: &Path) -> PathBuf {
     directory.join("pin")
 }
 
-/// A folder for a token, with its PIN.
+/// A directory for a token, with its PIN.
 pub(crate) fn make_token_folder(directory: &Path) -> Result<()> {
     create_directory(directory)?;
     let mut options = OpenOptions::new();

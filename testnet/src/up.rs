@@ -13,13 +13,13 @@ use crate::story::Story;
 use crate::topology::{Topology, absolute, default_directory};
 use crate::{description, fixture, month, samples, token};
 
-/// Officers of every test network: the smallest number with a quorum below it.
+/// The smallest number of officers for which a quorum is not everyone.
 const OFFICERS: usize = 3;
 
-/// What to found.
+/// Options of the `up` command.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Hubs.
+    /// Number of hubs.
     #[arg(long, default_value_t = 3)]
     hubs: usize,
     /// The hubs' countries, separated by commas, in place of --hubs.
@@ -34,7 +34,7 @@ pub(crate) struct Options {
     /// Add accounts at every hub and publish a sample event.
     #[arg(long)]
     samples: bool,
-    /// Begin a month ago, and fill that month with invented traffic in all formats. Needs a C compiler.
+    /// Generate a month of fictional history in all formats. Needs a C compiler.
     #[arg(long)]
     month: bool,
     /// Keep all keys in files, even if a PKCS#11 token is available.
@@ -111,7 +111,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
     println!("\nTry:\n    export PATH={}:$PATH", programs.directory().display());
     samples::suggestions(&running, options.samples).iter().for_each(|line| println!("    {line}"));
-    println!("`doctor` opens the token, and needs {} in front.", token::environment_hint());
+    println!("`doctor` opens the token, so prefix that command with {}.", token::environment_hint());
     println!("Stop and remove everything: cresset-testnet down --dir {}", running.root.display());
     Ok(())
 }

@@ -18,7 +18,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 const KEY: &str = "the signing key of a test network";
 const DEADLINE: Duration = Duration::from_secs(120);
 
-/// It listens for as long as the runtime that started it lives.
+/// A receiver that runs until its runtime is dropped.
 pub(crate) struct Webhook {
     url: String,
     key_file: PathBuf,
@@ -39,12 +39,12 @@ impl Webhook {
         Ok(Self { url, key_file, calls })
     }
 
-    /// The keys of a `[[notify]]` section that lead to it.
+    /// The `[[notify]]` settings for this receiver.
     pub(crate) fn settings(&self) -> String {
         format!("url = {:?}\nkey_file = {:?}\nnetworks = [\"127.0.0.1\"]\n", self.url, self.key_file)
     }
 
-    /// Skips to the next call about an alert; gives its time and body.
+    /// Skips to the next call about an alert; returns its time and body.
     pub(crate) async fn next_about(&mut self, id: &str) -> Result<(Instant, Value)> {
         loop {
             let call = tokio::time::timeout(DEADLINE, self.calls.recv()).await.ok().flatten();

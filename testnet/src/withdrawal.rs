@@ -28,8 +28,8 @@ pub(crate) fn demonstrate(story: &Story, network: &mut Network<'_>, directory: &
     }
     wait_for_receipts(network, 0, &uuid, &[(1, "destroyed"), (2, "held")])?;
     story.say(
-        "After `cresset withdraw` no hub serves it. Each would destroy its copy within 72 hours; here its operator confirms at once. \
-         Estonia has placed a legal hold, which wins. `cresset withdrawals` shows the receipts:",
+        "After `cresset withdraw`, no hub serves the event. Each hub would destroy its copy within 72 hours; here the \
+         operators confirm at once. Estonia keeps its copy under a legal hold. `cresset withdrawals` shows the receipts:",
     );
     print_receipts(network.hub(0), &uuid)
 }

@@ -1,4 +1,4 @@
-//! The command line, as far as it needs no other program.
+//! Command-line tests that need no other program.
 
 #![allow(clippy::unwrap_used, reason = "a failure here is the test's")]
 
@@ -37,7 +37,7 @@ fn many_seeds_are_counted() {
     assert_eq!((&total["seeds"], &total["first_seed"]), (&5.into(), &1.into()));
 }
 
-/// A gate that opens unasked is noticed, and the message says how to see it again.
+/// A skipped start-up check is detected, and the error says how to reproduce it.
 #[test]
 fn a_broken_invariant_names_its_seed() {
     let message = failure(&["simulate", "--hubs", "5", "--seeds", "100", "--sabotage", "gate"], 1);

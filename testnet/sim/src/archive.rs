@@ -1,4 +1,4 @@
-//! Everything that one log ever released, shared by all hubs that hold it: a mirror is then a branch and a size.
+//! Every leaf and head that a log has released. All simulated hubs share it, so a mirror is only a branch and a size.
 //!
 //! An honest log has one branch. A second one begins where a hub released a leaf that contradicts an earlier one.
 
@@ -11,16 +11,14 @@ use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::merkle::{Frontier, MemoryTree, NodeSource};
 use cresset_protocol::log::package::Package;
 
-/// Which of a log's histories.
+/// Index of one history of a log. Only a forked log has more than one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct BranchNo(u8);
 
 /// A signed head with its note.
 #[derive(Clone, Debug)]
 pub(super) struct ReleasedHead {
-    /// Checkpoint and signatures.
     pub(super) signed: SignedCheckpoint,
-    /// As it travels.
     pub(super) note: String,
 }
 
@@ -37,12 +35,10 @@ struct Branch {
     heads: BTreeMap<u64, Arc<ReleasedHead>>,
 }
 
-/// What a release did to the archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Released {
-    /// Where the head is now.
     pub(super) branch: BranchNo,
-    /// The head contradicts what was released before.
+    /// Whether the head contradicts an earlier release.
     pub(super) forks: bool,
 }
 
@@ -100,7 +96,6 @@ impl Archive {
         self.branches.iter().position(elsewhere).map(|at| BranchNo(at as u8))
     }
 
-    /// Leaves of a branch.
     pub(super) fn size(&self, branch: BranchNo) -> u64 {
         self.branches.get(usize::from(branch.0)).map_or(0, |branch| branch.entries.len() as u64)
     }
@@ -115,7 +110,6 @@ impl Archive {
         self.branches.get(usize::from(branch.0))?.heads.get(&size).cloned()
     }
 
-    /// Entries of a branch from the first on.
     pub(super) fn entries(&self, branch: BranchNo) -> &[Arc<Entry>] {
         self.branches.get(usize::from(branch.0)).map_or(&[], |branch| &branch.entries)
     }
@@ -127,7 +121,6 @@ impl Archive {
         released.or_else(|| Some(held.frontier_at(size).root()))
     }
 
-    /// One node of a branch.
     pub(super) fn node(&self, branch: BranchNo, level: u8, index: u64) -> Option<NodeHash> {
         self.branches.get(usize::from(branch.0))?.tree.node(level, index)
     }

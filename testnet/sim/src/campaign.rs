@@ -1,4 +1,4 @@
-//! Many seeds, as many at once as there are processors.
+//! Runs many seeds in parallel.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -8,33 +8,28 @@ use super::outcome::{Failure, Outcome};
 use super::plan::Plan;
 use super::world::World;
 
-/// When a campaign ends: with the seeds under way when both are reached.
+/// A campaign starts no further seed once both the seed count and the time are reached.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Until {
-    /// So many seeds are begun.
     pub(crate) seeds: u64,
-    /// It is so late.
     pub(crate) time: Instant,
 }
 
 /// A seed that broke an invariant.
 #[derive(Clone, Debug)]
 pub(crate) struct Failed {
-    /// Its plan.
     pub(crate) plan: Plan,
-    /// What broke.
     pub(crate) failure: Failure,
 }
 
 impl Until {
-    /// That many seeds, however long they take.
     #[cfg(test)]
     pub(crate) fn seeds(seeds: u64) -> Self {
         Self { seeds, time: Instant::now() }
     }
 }
 
-/// Runs one seed after the other, from `first` on. `heard` is told each outcome.
+/// Runs consecutive seeds from `first`, and passes each outcome to `heard`.
 ///
 /// # Errors
 /// The smallest seed that failed; after a failure no further seed is begun.

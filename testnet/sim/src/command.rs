@@ -13,36 +13,36 @@ use crate::{Failed, Outcome, Plan, SHOWN_DEFAULT, Sabotage, Until, World, kept_p
 /// What to simulate.
 #[derive(Debug, Args)]
 pub struct Simulate {
-    /// Hubs.
+    /// Number of hubs.
     #[arg(long, default_value_t = 50)]
     hubs: usize,
-    /// Seed of everything, or the first of many; with --minutes a new one each time.
+    /// Random seed, or the first of several. With --minutes, the default differs on each run.
     #[arg(long)]
     seed: Option<u64>,
-    /// Run that many seeds.
+    /// Number of seeds to run.
     #[arg(long, value_name = "COUNT")]
     seeds: Option<u64>,
-    /// Run seeds for that long, and say how many they were; with --seeds, at least that many.
+    /// Run seeds for this many minutes. With --seeds, continue until that count is reached too.
     #[arg(long)]
     minutes: Option<u64>,
-    /// Run the seeds that are kept because they once failed.
+    /// Run the regression seeds.
     #[arg(long, conflicts_with_all = ["seed", "seeds", "minutes", "hubs", "leaves_a_day"])]
     kept: bool,
     /// Ten minutes of ordinary work without faults: every hub publishes that many leaves a day.
     #[arg(long, value_name = "LEAVES")]
     leaves_a_day: Option<u64>,
-    /// Break the simulated executor on purpose, to see that it is noticed.
+    /// Inject a bug, to check that the simulator detects it.
     #[arg(long, value_enum)]
     sabotage: Option<Sabotage>,
-    /// Lines of what happened before that a failure of a single seed shows.
+    /// Number of trace lines to show when a single seed fails.
     #[arg(long, default_value_t = SHOWN_DEFAULT)]
     lines: usize,
-    /// Print the figures as JSON.
+    /// Print the statistics as JSON.
     #[arg(long)]
     json: bool,
 }
 
-/// Figures of many seeds.
+/// Statistics summed over all seeds.
 #[derive(Debug, Default, Serialize)]
 struct Total {
     seeds: u64,
@@ -60,7 +60,7 @@ struct Total {
     seconds: f64,
 }
 
-/// Runs it. An invariant that breaks is an error with its seed and what happened before.
+/// Runs the simulation. If an invariant is violated, prints the trace and returns an error with the seed.
 pub fn run(arguments: &Simulate) -> Result<()> {
     if arguments.hubs < 2 {
         bail!("a simulation has at least 2 hubs");
@@ -100,7 +100,7 @@ fn one(arguments: &Simulate) -> Result<()> {
             eprint!("\r{:>6} s simulated in {:.1} s", at_ms / 1_000, began.elapsed().as_secs_f64());
         }
     };
-    // In the pool from the beginning, so that no thread has to be woken for what is done on one.
+    // Start inside the thread pool, so that sequential steps need not wake another thread.
     let outcome = rayon::scope(|_| World::new(plan).in_parallel().with_lines(arguments.lines).run(progress));
     if show {
         eprintln!();
@@ -130,8 +130,8 @@ fn print(plan: &Plan, outcome: &Outcome) {
         outcome.settled_ms as f64 / 1_000.0
     );
     println!(
-        "{} power failures, {} old databases put back, {} logs pulled back, {} gates opened by operators, {} second \
-         processes, {} hubs that lied",
+        "{} power failures, {} database restores, {} logs recovered from peers, {} gates opened by operators, {} duplicate \
+         writers, {} malicious hubs",
         outcome.crashes.values().sum::<u64>(),
         outcome.restores.iter().sum::<u64>(),
         outcome.pulled_back,
@@ -169,8 +169,8 @@ fn many(arguments: &Simulate, first_seed: u64, until: Until) -> Result<()> {
         total.seeds, total.hubs, total.first_seed, total.seconds
     );
     println!(
-        "{} leaves, {} promised; {} events; {} power failures, {} old databases put back, {} gates opened by operators, \
-         {} second processes, {} hubs that lied, {} convictions of a fork",
+        "{} leaves, {} acknowledged; {} events; {} power failures, {} database restores, {} gates opened by operators, {} \
+         duplicate writers, {} malicious hubs, {} fork detections",
         total.leaves,
         total.promised,
         total.events,

@@ -1,4 +1,4 @@
-//! Moments at which the power fails: around each command that the writer gives.
+//! Points at which power can fail: before, during and after each command of the log writer.
 
 use std::fmt;
 
@@ -7,40 +7,31 @@ use cresset_protocol::log::writer::Output;
 /// Commands with an effect that a crash can cut off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Command {
-    /// The durable queue.
     Queue,
     /// Leaves and pending head.
     Persist,
-    /// The fence.
     Fence,
-    /// The token.
     Sign,
-    /// The note.
     PersistNote,
 }
 
-/// Where within a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Boundary {
     /// Nothing is done.
     Before,
     /// Written and not synced; for a signature, made and not handed over.
     Torn,
-    /// Durable, and the writer does not know it.
+    /// The effect is durable, but the writer has not been notified.
     After,
 }
 
-/// A moment of a writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct CrashPoint {
-    /// Which command.
     pub(super) command: Command,
-    /// Where in it.
     pub(super) boundary: Boundary,
 }
 
 impl CrashPoint {
-    /// Every moment there is.
     pub(super) const ALL: [Self; 15] = {
         use Boundary::{After, Before, Torn};
         use Command::{Fence, Persist, PersistNote, Queue, Sign};
@@ -67,7 +58,7 @@ impl fmt::Display for CrashPoint {
     }
 }
 
-/// The command that an output of the writer is, if it is one that takes effect outside.
+/// Returns the command for a writer output that has an external effect.
 pub(super) const fn command_of(output: &Output) -> Option<Command> {
     match output {
         Output::Queue(_) => Some(Command::Queue),

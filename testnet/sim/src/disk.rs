@@ -1,4 +1,4 @@
-//! What of a hub survives a crash: database and fence, each with what is synced and what is not.
+//! A hub's simulated disk: database and fence, each with synced and unsynced writes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,6 @@ pub(super) struct Journaled<T> {
 }
 
 impl<T: Clone> Journaled<T> {
-    /// A synced value.
     pub(super) fn new(value: T) -> Self {
         Self { synced: value, unsynced: Vec::new() }
     }
@@ -48,7 +47,7 @@ impl<T: Clone> Journaled<T> {
         }
     }
 
-    /// The power fails.
+    /// Simulates a power failure, which keeps a random prefix of the unsynced writes.
     pub(super) fn crash(&mut self, random: &mut SeededRandom) {
         let kept = random.below(self.unsynced.len() as u64 + 1) as usize;
         self.unsynced.truncate(kept);
@@ -56,20 +55,19 @@ impl<T: Clone> Journaled<T> {
     }
 }
 
-/// A hub's disk.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Disk {
     /// The own log's part of the database.
     pub(super) own: Journaled<OwnLog>,
     /// Mirrors of all logs by number; each commit is synced before anything else happens.
     pub(super) mirrors: Vec<Mirror>,
-    /// What convicts other logs.
+    /// Fork evidence against other logs.
     pub(super) evidence: Vec<EvidenceShare>,
     /// The fence, apart from the database.
     pub(super) fence: Journaled<Option<FenceValue>>,
 }
 
-/// The own log. Leaves under a released head are in the archive.
+/// Stored state of the hub's own log. Released leaves are in the archive.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OwnLog {
     /// Over all persisted leaves.
@@ -89,11 +87,8 @@ pub(super) struct OwnLog {
 /// Leaves of one flush.
 #[derive(Clone, Debug)]
 pub(super) struct Flushed {
-    /// Head after them.
     pub(super) head: Head,
-    /// Frontier before them.
     pub(super) before: Frontier,
-    /// They.
     pub(super) entries: Arc<[Arc<Entry>]>,
 }
 
@@ -107,16 +102,13 @@ impl Flushed {
 /// An append in the durable queue.
 #[derive(Clone, Debug)]
 pub(super) struct Queued {
-    /// Its leaves.
     pub(super) entries: Arc<[Arc<Entry>]>,
-    /// Its lane.
     pub(super) urgent: bool,
 }
 
 /// A verified copy of another hub's log.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Mirror {
-    /// Which history.
     pub(super) branch: BranchNo,
     /// Leaves held.
     pub(super) size: u64,
@@ -127,12 +119,11 @@ pub(super) struct Mirror {
 }
 
 impl Mirror {
-    /// The newest head, for others.
     pub(super) fn newest(&self, log: HubNo) -> Option<LogHead> {
         self.root.map(|root| LogHead { log: log.log(), size: TreeSize(self.head), root })
     }
 
-    /// Whether it holds nothing beyond that head.
+    /// Whether the mirror ends exactly at a signed head.
     pub(super) const fn is_complete(&self) -> bool {
         self.head == self.size
     }

@@ -1,4 +1,4 @@
-//! What hubs do that the judge has to know and people want to read after a failure.
+//! Observations that hubs report, for the invariant checks and the failure trace.
 
 use std::fmt;
 
@@ -13,51 +13,79 @@ use super::founding::HubNo;
 /// One thing that happened at a hub.
 #[derive(Clone, Debug)]
 pub(super) enum Fact {
-    /// Its programs started.
     Started,
-    /// Its programs were stopped or killed.
     Stopped,
     /// Power failed around a command of the writer.
     Crashed(CrashPoint),
     /// The writer may sign.
     GateOpened(GateOpening),
     /// A note is on disk, and from now on others may see it.
-    Released { size: u64, leaves: usize, forks: bool },
-    /// A publisher was promised something about these leaves.
-    Promised { leaves: Vec<NodeHash>, answer: Answer },
-    /// A promise names another place than the log does.
-    Misplaced { first: u64 },
+    Released {
+        size: u64,
+        leaves: usize,
+        forks: bool,
+    },
+    /// These leaves were acknowledged to a publisher.
+    Promised {
+        leaves: Vec<NodeHash>,
+        answer: Answer,
+    },
+    /// An acknowledgement gave the wrong leaf index.
+    Misplaced {
+        first: u64,
+    },
     /// A heartbeat leaf is in the log.
     Beat(Due),
     /// A peer holds more of this hub's log than its disk.
-    Behind { peer: HubNo, head: Head },
+    Behind {
+        peer: HubNo,
+        head: Head,
+    },
     /// The log was pulled back from a peer.
-    PulledBack { from: u64, to: u64 },
+    PulledBack {
+        from: u64,
+        to: u64,
+    },
     /// A peer holds a history of this hub's log that contradicts its disk.
-    Contradicted { peer: HubNo, head: Head },
-    /// Its neighbours did not open its gate: it asks all others, too.
+    Contradicted {
+        peer: HubNo,
+        head: Head,
+    },
+    /// The neighbours' responses did not complete the start-up check, so the hub asks all hubs.
     Waits,
     /// The fence names a head that neither the disk nor the peers hold.
     Unaccounted(Head),
     /// The fence was moved by another process.
     Halted,
     /// A neighbour is said to have broken the protocol.
-    Accused { peer: HubNo, what: Offence },
-    /// A log is proven to have signed two histories; it counts up to a size.
-    Convicted { log: HubNo, at: TreeSize },
+    Accused {
+        peer: HubNo,
+        what: Offence,
+    },
+    /// A fork is proven, and the log is trusted only up to size `at`.
+    Convicted {
+        log: HubNo,
+        at: TreeSize,
+    },
     /// Verified leaves that their log never released.
     Invented(HubNo),
-    /// A verified extension that does not join what the disk holds.
-    Disjoint { log: HubNo, held: u64, first: u64 },
+    /// Verified leaves do not start where the stored mirror ends.
+    Disjoint {
+        log: HubNo,
+        held: u64,
+        first: u64,
+    },
     /// The wall clock was set.
     ClockSet(i64),
     /// The database was replaced by an old copy.
-    Restored { size: u64, with_fence: bool },
+    Restored {
+        size: u64,
+        with_fence: bool,
+    },
     /// A second process began to write the same log.
     TwinStarted,
-    /// It was stopped.
     TwinStopped,
-    /// The hub became one that lies.
+    /// The hub became malicious.
     Lies(&'static str),
 }
 
@@ -75,14 +103,14 @@ impl fmt::Display for Fact {
             Self::Promised { leaves, answer } => write!(f, "answers {answer:?} for {} leaves", leaves.len()),
             Self::Misplaced { first } => write!(f, "promised index {first} to leaves that are elsewhere"),
             Self::Beat(due) => write!(f, "logged its {due:?}"),
-            Self::Behind { peer, head } => write!(f, "hears from {peer} of its own head {}", head.size),
-            Self::PulledBack { from, to } => write!(f, "pulled its log back from {from} to {to} leaves"),
+            Self::Behind { peer, head } => write!(f, "learns from {peer} that its own log has reached {}", head.size),
+            Self::PulledBack { from, to } => write!(f, "recovered its log from {from} to {to} leaves"),
             Self::Contradicted { peer, head } => write!(f, "is CONTRADICTED by {peer} at {}", head.size),
             Self::Waits => f.write_str("is not allowed to sign yet and asks everybody"),
             Self::Unaccounted(head) => write!(f, "misses head {} that its fence names", head.size),
             Self::Halted => f.write_str("finds its fence moved and halts"),
             Self::Accused { peer, what } => write!(f, "accuses {peer}: {what:?}"),
-            Self::Convicted { log, at } => write!(f, "convicts the log of {log}, which counts up to {at}"),
+            Self::Convicted { log, at } => write!(f, "proves a fork in the log of {log} and freezes it at {at}"),
             Self::Invented(log) => write!(f, "took leaves that {log} never released"),
             Self::Disjoint { log, held, first } => write!(f, "extends {held} leaves of {log} from {first}"),
             Self::ClockSet(seconds) => write!(f, "has its clock set by {seconds} s"),
@@ -90,7 +118,7 @@ impl fmt::Display for Fact {
                 write!(f, "gets an old database of {size} leaves, fence {}", if *with_fence { "too" } else { "kept" })
             }
             Self::TwinStarted => f.write_str("has a second process with its key"),
-            Self::TwinStopped => f.write_str("is alone with its key again"),
+            Self::TwinStopped => f.write_str("stops its second process"),
             Self::Lies(how) => write!(f, "lies: {how}"),
         }
     }

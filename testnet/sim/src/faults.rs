@@ -1,8 +1,8 @@
-//! What the world does to its hubs, and when it may.
+//! Schedules and injects faults.
 //!
-//! Three things no protocol can survive, and the world does not do them: a restored database whose newest leaves no honest
-//! hub that answers the gate has; the same with its fence while any answer could come from a hub that is behind; and an
-//! operator who ends a second process before others have its leaves. `protocol-spec/08-storage.md` says so.
+//! Three unrecoverable faults are never injected (see `protocol-spec/08-storage.md`): restoring a database when no honest
+//! responding peer has its newest leaves; restoring the fence too while any peer is behind; and stopping a second writer before
+//! peers have its leaves.
 
 use cresset_protocol::log::writer::answers_needed;
 
@@ -24,11 +24,10 @@ impl Control {
     }
 }
 
-/// Pause before something that may not be done now is tried again.
+/// Delay before a postponed fault is tried again.
 const RETRY_MS: Millis = 1_000;
 
 impl World {
-    /// Plans everything that the seed asks for.
     pub(super) fn schedule_plan(&mut self) {
         let active = self.plan.active_ms;
         for hub in founding::hubs(self.plan.hubs) {
@@ -48,10 +47,9 @@ impl World {
         self.control(active, Control::Calm);
     }
 
-    /// Does what is planned for now.
     pub(super) fn do_control(&mut self, control: Control) {
         match control {
-            // What had to wait until now does not happen any more.
+            // Drop postponed faults once the fault phase has ended.
             fault if self.is_calm && fault.is_fault() => {}
             Control::Start(hub) => self.start(hub),
             Control::Leave(hub) => self.leave(hub),
@@ -102,7 +100,7 @@ impl World {
         for _ in 0..self.plan.faults.liars {
             let mut liars = self.judge.liars.clone();
             liars.insert(self.any_hub());
-            // Honest hubs that only a liar connects cannot become equal.
+            // Honest hubs cannot converge if they are connected only through a malicious one.
             if self.surroundings.links.connected_without(&liars) {
                 self.judge.liars = liars;
             }
@@ -168,7 +166,7 @@ impl World {
 
     fn heal(&mut self) {
         if !self.side.is_empty() {
-            self.note(None, "the network is one again".into());
+            self.note(None, "partition healed".into());
             self.side.clear();
         }
         self.dial();
@@ -216,7 +214,7 @@ impl World {
         self.control(self.now + RETRY_MS, Control::Start(hub));
     }
 
-    /// People open a gate only if the missing head never left the hub.
+    /// Overrides the start-up check, but only if the missing head was never released.
     fn open_gate(&mut self, hub: HubNo) {
         let this = &self.hubs[hub.index()];
         if this.node.is_none() || this.is_at_rest() {
@@ -244,7 +242,7 @@ impl World {
         self.hubs.iter().all(|hub| hub.node.is_some())
     }
 
-    /// A restored hub has not been heard and answered yet.
+    /// Whether a restored hub is still recovering.
     fn somebody_is_fragile(&mut self) -> bool {
         self.fragile = self.fragile.filter(|hub| !self.hubs[hub.index()].is_at_rest());
         self.fragile.is_some()

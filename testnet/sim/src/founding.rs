@@ -14,7 +14,6 @@ use cresset_protocol::sync::directory::Directory;
 
 use super::signature::log_keys;
 
-/// The consortium.
 pub(super) const CONSORTIUM: ConsortiumId = ConsortiumId([9; 32]);
 
 /// Number of a hub, from 0. Its log has the same number.
@@ -22,7 +21,6 @@ pub(super) const CONSORTIUM: ConsortiumId = ConsortiumId([9; 32]);
 pub(super) struct HubNo(pub(super) u32);
 
 impl HubNo {
-    /// As an index into a list of all hubs.
     pub(super) const fn index(self) -> usize {
         self.0 as usize
     }
@@ -41,22 +39,18 @@ impl HubNo {
         LogId(id)
     }
 
-    /// Whose id this is.
     pub(super) fn of_hub(id: &HubId) -> Self {
         Self::from_tail(&id.0)
     }
 
-    /// Whose log this is.
     pub(super) fn of_log(id: &LogId) -> Self {
         Self::from_tail(&id.0)
     }
 
-    /// Origin of its log.
     pub(super) fn origin(self) -> Origin {
         Origin::new(&format!("hub{}.example", self.0), 1).expect("a short ASCII domain")
     }
 
-    /// Keys of its log.
     pub(super) fn keys(self) -> LogKeys {
         log_keys(u64::from(self.0))
     }

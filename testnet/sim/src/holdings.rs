@@ -1,30 +1,27 @@
-//! What a hub says that it holds of all logs, kept ready for comparisons.
+//! A hub's table of log heads, for comparison with peers.
 
 use cresset_protocol::log::heads::{HeadsTable, LogHead};
 use cresset_protocol::sync::comparison::{Comparison, FollowUp, Stretch};
 
-/// Newest heads whose leaves are all held, and the digest over them while nothing changes.
+/// The newest complete head of each log, and a cached digest of them.
 #[derive(Default)]
 pub(super) struct Holdings {
     table: HeadsTable,
-    /// Heads that are to go into the table before anybody reads it: all at once, while it is in the processor's cache.
+    /// Pending updates, applied in one batch before the next read for cache locality.
     grown: Vec<LogHead>,
     whole: Option<Stretch>,
 }
 
 impl Holdings {
-    /// A log grew.
     pub(super) fn advance(&mut self, head: LogHead) {
         self.grown.push(head);
     }
 
-    /// The first question of a comparison.
     pub(super) fn question(&mut self) -> Stretch {
         self.update();
         *self.whole.get_or_insert_with(|| Stretch::whole(&self.table))
     }
 
-    /// The answer to a peer's question.
     pub(super) fn answer(&mut self, asked: &Stretch) -> Comparison {
         let whole = self.question();
         if (whole.after, whole.through) != (asked.after, asked.through) {
@@ -36,7 +33,6 @@ impl Holdings {
         }
     }
 
-    /// What follows from a peer's answer.
     pub(super) fn follow_up(&mut self, answer: Comparison) -> FollowUp {
         self.update();
         answer.follow_up(&self.table)

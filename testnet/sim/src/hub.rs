@@ -1,6 +1,6 @@
 //! One simulated hub: the real writer, sync engine and heartbeat over a simulated disk, clock and network card.
 //!
-//! A hub touches nothing but itself and what all may read. What it sends and what it reports is collected by the world.
+//! A hub mutates only its own state. `World` collects its outgoing messages and reports.
 
 mod keeping;
 mod mirroring;
@@ -34,26 +34,25 @@ use super::surroundings::Surroundings;
 const EPOCH_S: u64 = 1_800_000_000;
 /// How often engine and heartbeat are told that time passes.
 const TICK_MS: Millis = 5_000;
-/// Who has not told its head of the own log by then is taken for away.
+/// Time after which a peer that has not answered a checkpoint request counts as offline.
 const ANSWER_MS: Millis = 2_000;
 /// Neighbours that a gossip message is passed on to.
 const GOSSIP_MESH: usize = 4;
 
-/// A simulated hub.
 pub(super) struct Hub {
     pub(super) no: HubNo,
     pub(super) disk: Disk,
-    /// The programs, while they run.
+    /// `None` while the hub is stopped.
     pub(super) node: Option<Node>,
     /// A second process with the same key and fence, and a database of its own.
     pub(super) twin: Option<Twin>,
     pub(super) agenda: Agenda,
     pub(super) card: NetworkCard,
-    /// What happened since the world last looked.
+    /// Observations that `World` has not collected yet.
     pub(super) facts: Vec<(Millis, Fact)>,
-    /// How much happened here.
+    /// Number of events processed.
     pub(super) events: u64,
-    /// Digest over all of it.
+    /// Digest of the events processed.
     pub(super) trace: u64,
     pub(super) liar: Option<Liar>,
     now: Millis,
@@ -62,31 +61,31 @@ pub(super) struct Hub {
     armed: Option<CrashPoint>,
     boots: u32,
     holdings: Holdings,
-    /// Heads of the own log as peers last told them.
+    /// The head of this hub's log that each peer last reported.
     told: BTreeMap<HubNo, SignedCheckpoint>,
-    /// When a peer was last asked for one.
+    /// Time of the last checkpoint request.
     asked_at: Millis,
 }
 
-/// The programs of a hub that runs.
+/// The in-memory state of a running hub.
 pub(super) struct Node {
     boot: Boot,
     engine: Engine,
     pulse: Pulse,
-    /// Absent while it acts.
+    /// Temporarily `None` inside `with_writer`.
     writer: Option<LogWriter>,
     recovery: Option<Recovery>,
-    /// Neighbours alone did not open its gate.
+    /// Set if the neighbours' responses did not complete the start-up check.
     asks_everybody: bool,
 }
 
-/// A second process.
+/// A second writer process for the same log.
 pub(super) struct Twin {
     own: Journaled<OwnLog>,
     writer: Option<LogWriter>,
 }
 
-/// Which of the processes.
+/// Selects the node's writer or the duplicate writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Seat {
     Node,
@@ -119,7 +118,7 @@ impl Hub {
         }
     }
 
-    /// Lives until just before `end`.
+    /// Processes all events before `end`.
     pub(super) fn run(&mut self, end: Millis, surroundings: &Surroundings) {
         while let Some(scheduled) = self.agenda.pop_before(end) {
             self.now = scheduled.at;
@@ -129,7 +128,6 @@ impl Hub {
         }
     }
 
-    /// Switches the programs on.
     pub(super) fn start(&mut self, at: Millis, surroundings: &Surroundings) {
         self.now = at;
         let boot = self.next_boot();
@@ -153,7 +151,7 @@ impl Hub {
         self.start_writer(surroundings);
     }
 
-    /// Ends the programs. Sessions are the world's to end.
+    /// Stops the node as if power had failed. `World` notifies its peers.
     pub(super) fn stop(&mut self, at: Millis) {
         self.now = at;
         self.node = None;
@@ -163,19 +161,17 @@ impl Hub {
         self.report(Fact::Stopped);
     }
 
-    /// Adds an event of the world's making.
     pub(super) fn schedule(&mut self, at: Millis, event: Event) {
         let from = self.no;
         let count = self.card.next_count();
         self.agenda.push(Scheduled { at, from, count, event });
     }
 
-    /// Notes what happened now.
     pub(super) fn report(&mut self, fact: Fact) {
         self.facts.push((self.now, fact));
     }
 
-    /// What it is busy with, for people.
+    /// Describes the hub's state for failure reports.
     pub(super) fn state(&self) -> &'static str {
         match &self.node {
             None => "switched off",

@@ -1,4 +1,4 @@
-//! The invariants: checked with every fact, and once more when all is quiet.
+//! The invariants, checked on every observation and again at the end of a run.
 
 use std::collections::BTreeSet;
 
@@ -17,27 +17,25 @@ use super::outcome::{Outcome, Violation};
 use super::pulse::name_all;
 use super::surroundings::Surroundings;
 
-/// Hears every fact.
 pub(super) struct Judge {
     /// Hubs that lie, or will.
     pub(super) liars: BTreeSet<HubNo>,
     promised: Vec<(HubNo, NodeHash)>,
-    /// HEADS leaves of each hub since silence began.
+    /// Number of HEADS leaves that each hub wrote during the idle phase.
     heads: Option<Vec<u32>>,
-    /// Logs that were convicted since: EVIDENCE leaves of others make a HEADS due, too.
+    /// Logs proven forked during the idle phase. The resulting EVIDENCE leaves trigger extra HEADS leaves.
     stirred: BTreeSet<HubNo>,
 }
 
 impl Judge {
-    /// Knows nothing yet.
     pub(super) const fn new() -> Self {
         Self { liars: BTreeSet::new(), promised: Vec::new(), heads: None, stirred: BTreeSet::new() }
     }
 
-    /// Judges one fact.
+    /// Checks one observation.
     ///
     /// # Errors
-    /// What it breaks.
+    /// The violated invariant.
     pub(super) fn hear(&mut self, hub: HubNo, fact: &Fact, outcome: &mut Outcome) -> Result<(), Violation> {
         let is_honest = |hub: &HubNo| !self.liars.contains(hub);
         let broken = match fact {
@@ -46,7 +44,7 @@ impl Judge {
             | Fact::Disjoint { .. }
             | Fact::Invented(_)
             | Fact::Contradicted { .. } => is_honest(&hub),
-            // A late package is no lie: its fetch was given up, or an announcement was faster.
+            // Honest peers can send late packages: the fetch was abandoned, or an announcement arrived first.
             Fact::Accused { peer, what } => {
                 is_honest(&hub) && is_honest(peer) && !matches!(what, Offence::Unsolicited | Offence::Package)
             }
@@ -74,12 +72,12 @@ impl Judge {
         Ok(())
     }
 
-    /// From now on nobody publishes.
+    /// Starts the idle phase, in which nobody publishes.
     pub(super) fn silence(&mut self, hubs: usize) {
         self.heads = Some(vec![0; hubs]);
     }
 
-    /// Judges what is left when all hubs are equal. `slot_times` is how many groups of clocks there are.
+    /// Checks the final state after convergence. `slot_times` is the number of distinct clock offsets.
     ///
     /// # Errors
     /// The first invariant that does not hold.
@@ -97,7 +95,7 @@ impl Judge {
             return Err(Violation::Restless { hub, heads: *heads, allowed });
         }
         let honest: Vec<HubNo> = founding::hubs(surroundings.hubs).filter(|hub| !self.liars.contains(hub)).collect();
-        // Of several violations always the same one.
+        // `find_map_first` makes the reported violation deterministic.
         honest.into_par_iter().find_map_first(|hub| self.log(surroundings, hub).err()).map_or(Ok(()), Err)
     }
 

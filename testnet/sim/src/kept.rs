@@ -5,7 +5,6 @@ use super::plan::Plan;
 /// One a line: hubs, seed, and why it is kept.
 const KEPT: &str = include_str!("../kept-seeds.txt");
 
-/// Their plans, each with the reason.
 pub(crate) fn plans() -> impl Iterator<Item = (Plan, &'static str)> {
     let lines = KEPT.lines().filter(|line| !line.starts_with('#') && !line.is_empty());
     lines.map(|line| {

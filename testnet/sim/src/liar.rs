@@ -1,4 +1,4 @@
-//! Hubs that lie. They run the same programs; what they send is another matter.
+//! Malicious hubs, which run the normal code but tamper with outgoing messages.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::pulse::private_entry;
 use super::random::SeededRandom;
 use super::signature::sign;
 
-/// A way of lying.
+/// A kind of malicious behaviour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Vice {
     /// Tells half of the neighbours another history of its log.
@@ -25,7 +25,7 @@ pub(super) enum Vice {
     Replay,
     /// Changes what it passes on.
     Mutate,
-    /// Takes everything and gives nothing.
+    /// Neither responds nor forwards.
     Withhold,
 }
 
@@ -34,19 +34,16 @@ const LIES_PER_MILLE: u64 = 300;
 /// Messages that a liar keeps to repeat them.
 const KEPT_MAX: usize = 32;
 
-/// A hub that lies, from some moment on.
 pub(super) struct Liar {
     vice: Vice,
-    /// Size of its log when it began.
+    /// Size of the hub's log when it became malicious.
     size: u64,
     kept: Vec<Arc<Gossip>>,
 }
 
 impl Vice {
-    /// All of them.
     pub(super) const ALL: [Self; 5] = [Self::Fork, Self::Freeze, Self::Replay, Self::Mutate, Self::Withhold];
 
-    /// In words.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Fork => "two histories of its log",
@@ -59,7 +56,6 @@ impl Vice {
 }
 
 impl Liar {
-    /// Begins to lie with a log of that size.
     pub(super) const fn new(vice: Vice, size: u64) -> Self {
         Self { vice, size, kept: Vec::new() }
     }
@@ -74,17 +70,17 @@ impl Liar {
         self.vice == Vice::Freeze
     }
 
-    /// The size of its log that it tells.
+    /// The size that the hub claims for its own log.
     pub(super) fn told_size(&self, size: u64) -> u64 {
         if matches!(self.vice, Vice::Freeze | Vice::Replay) { self.size } else { size }
     }
 
-    /// The size of somebody else's log that it tells its owner; 0 for none.
+    /// The mirror size that the hub reports to a log's owner; 0 for none.
     pub(super) fn told_of_others(&self, size: u64) -> u64 {
         if matches!(self.vice, Vice::Freeze | Vice::Replay) { 0 } else { size }
     }
 
-    /// What it sends in place of a message.
+    /// Returns the message to send, possibly corrupted.
     pub(super) fn twists(&mut self, card: &mut NetworkCard, body: Body, random: &mut SeededRandom) -> Body {
         if let (Vice::Replay, Body::Gossip(message)) = (self.vice, &body)
             && self.kept.len() < KEPT_MAX

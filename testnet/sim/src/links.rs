@@ -16,14 +16,13 @@ const FULL_MESH_MAX: usize = 12;
 const RINGS: usize = 2;
 const PART: u64 = 0x006c_696e_6b73;
 
-/// The network as it was laid out.
 pub(super) struct Links {
     neighbours: Vec<Vec<HubNo>>,
     places: Vec<[u64; 2]>,
 }
 
 impl Links {
-    /// Lays out a network that stays in one piece if a few hubs are missing.
+    /// Generates a topology that stays connected if a few hubs are missing.
     pub(super) fn lay(hubs: usize, seed: u64) -> Self {
         let mut random = SeededRandom::of(seed, PART);
         let places = (0..hubs).map(|_| [random.below(DISTANCE_MAX_MS / 2), random.below(DISTANCE_MAX_MS / 2)]);
@@ -54,14 +53,14 @@ impl Links {
         &self.neighbours[hub.index()]
     }
 
-    /// One way, without disturbances.
+    /// One-way latency, without jitter.
     pub(super) fn latency_ms(&self, from: HubNo, to: HubNo) -> Millis {
         let a = self.places[from.index()];
         let b = self.places[to.index()];
         LATENCY_MIN_MS + a[0].abs_diff(b[0]) + a[1].abs_diff(b[1])
     }
 
-    /// Whether the hubs that are left hang together.
+    /// Whether the remaining hubs form a connected graph.
     pub(super) fn connected_without(&self, missing: &BTreeSet<HubNo>) -> bool {
         let left = || founding::hubs(self.places.len()).filter(|hub| !missing.contains(hub));
         let mut reached: BTreeSet<HubNo> = left().take(1).collect();

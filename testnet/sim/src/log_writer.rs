@@ -1,6 +1,6 @@
 //! Carries out the commands of the real writer over a simulated disk and token, as the node's writer thread does.
 //!
-//! One command of the disk is under way at a time; the token works beside it. Power can fail around each.
+//! The disk runs one command at a time, concurrently with the token. Power can fail around each command.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use super::random::SeededRandom;
 use super::signature::{KeyedHash, sign};
 use super::surroundings::Surroundings;
 
-/// What a writer works with.
+/// The hub state that a writer may access.
 pub(super) struct Desk<'a> {
     pub(super) hub: HubNo,
     pub(super) now: Moment,
@@ -40,21 +40,23 @@ pub(super) struct Desk<'a> {
     pub(super) surroundings: &'a Surroundings,
 }
 
-/// What a writer wants of its hub.
+/// An action that a writer asks its hub to perform.
 pub(super) enum Act {
-    /// Something happens at a later time.
     At(Millis, Event),
-    /// A flush is to be announced.
     Announce(Announced),
     /// A heartbeat leaf was answered.
-    Beat { beat: Beat, written: bool },
-    /// Peers are to be asked for the head of this log.
+    Beat {
+        beat: Beat,
+        written: bool,
+    },
     AskPeers,
     /// The log is to be pulled back from a peer.
-    PullBack { from: HubNo, head: Head },
+    PullBack {
+        from: HubNo,
+        head: Head,
+    },
     /// Power fails.
     Die(CrashPoint),
-    /// For judge and trace.
     Report(Fact),
 }
 
@@ -65,7 +67,6 @@ pub(super) struct Announced {
     pub(super) entries: Arc<[Arc<Entry>]>,
 }
 
-/// One run of a writer.
 pub(super) struct LogWriter {
     boot: Boot,
     started: Millis,
@@ -91,7 +92,7 @@ struct Append {
 impl LogWriter {
     /// Starts from what the disk holds.
     pub(super) fn start(boot: Boot, desk: &mut Desk<'_>, acts: &mut Vec<Act>) -> Self {
-        // As the node does: the heartbeat makes new ones.
+        // Drop queued HEADS leaves, as the node does: the heartbeat regenerates them.
         let is_heads = |queued: &Queued| queued.entries.iter().all(|entry| entry.leaf.kind == LeafKind::Heads);
         if desk.own.read().queue.values().any(is_heads) {
             desk.own.write(|own| own.queue.retain(|_, queued| !is_heads(queued)));
@@ -99,7 +100,7 @@ impl LogWriter {
         }
         let own = desk.own.read().clone();
         if let Some((flushed, head)) = &own.last {
-            // The note may have reached the disk in the very moment of a crash.
+            // The note may have been persisted just before a crash, without being released.
             release(desk, flushed, head, acts);
         }
         let pending = own.pending.map(|pending| Pending { head: pending.head, before: pending.before });
@@ -147,7 +148,6 @@ impl LogWriter {
         this
     }
 
-    /// Which run this is.
     pub(super) const fn boot(&self) -> Boot {
         self.boot
     }
@@ -157,17 +157,15 @@ impl LogWriter {
         self.writer.gate_is_open()
     }
 
-    /// Whether the gate is closed although a good fence would have opened it.
+    /// Whether the start-up check is still waiting after the time in which a valid fence would have passed it.
     pub(super) fn waits_long(&self, now: Millis) -> bool {
         !self.gate_is_open() && now > self.started + Pace::default().gate_wait_ms
     }
 
-    /// Whether nothing waits, is written or signed.
     pub(super) fn is_idle(&self) -> bool {
         self.writer.outstanding() == 0 && self.writing.is_none() && self.signing.is_none()
     }
 
-    /// Appends leaves.
     pub(super) fn append(
         &mut self,
         desk: &mut Desk<'_>,
@@ -181,7 +179,6 @@ impl LogWriter {
         self.work(desk, acts);
     }
 
-    /// Hands the writer an event.
     pub(super) fn tell(&mut self, desk: &mut Desk<'_>, input: Input, acts: &mut Vec<Act>) {
         self.messages.push_back(input);
         self.work(desk, acts);
@@ -198,7 +195,7 @@ impl LogWriter {
             if self.dies(desk, command, Boundary::Torn, acts) {
                 return;
             }
-            // A writer that does not wait for the disk tells everybody about leaves that a crash takes away.
+            // The `WriteOrder` bug skips the sync, so that a crash loses announced leaves.
             if desk.surroundings.sabotage != Some(Sabotage::WriteOrder) || command == Command::Fence {
                 desk.own.sync();
                 desk.fence.sync();
@@ -215,7 +212,6 @@ impl LogWriter {
         self.work(desk, acts);
     }
 
-    /// The token is done.
     pub(super) fn token_done(&mut self, desk: &mut Desk<'_>, acts: &mut Vec<Act>) {
         let Some((checkpoint, timestamp)) = self.signing.take() else { return };
         if [Boundary::Torn, Boundary::After].into_iter().any(|at| self.dies(desk, Command::Sign, at, acts)) {
@@ -242,7 +238,7 @@ impl LogWriter {
         self.appends.insert(ticket, append);
     }
 
-    /// Commands before messages, and none of either while the disk is busy.
+    /// Processes commands first, then messages, until the disk is busy.
     fn work(&mut self, desk: &mut Desk<'_>, acts: &mut Vec<Act>) {
         while self.writing.is_none() && !self.dead {
             if let Some(output) = self.commands.pop_front() {
@@ -295,7 +291,7 @@ impl LogWriter {
         }
     }
 
-    /// One atomic write, not synced yet, and what the writer hears of it.
+    /// Performs one atomic, unsynced write and returns the writer's completion event.
     fn write(&mut self, desk: &mut Desk<'_>, output: Output) -> Input {
         match output {
             Output::Queue(ticket) => {
@@ -360,7 +356,7 @@ impl LogWriter {
         append.answered = true;
         let promised = matches!(answer, Answer::Signed { .. } | Answer::Pending { .. } | Answer::Queued);
         if let Some(beat) = append.beat.take() {
-            // A HEADS leaf that the disk did not take in time may still come, and the next one has to reckon with it.
+            // A HEADS leaf that timed out may still be written, so the next one must account for it.
             let may_come = answer == Answer::Unavailable && matches!(beat, Beat::Heads(_));
             return acts.push(Act::Beat { beat, written: promised || may_come });
         }

@@ -14,7 +14,6 @@ use super::surroundings::Surroundings;
 /// Additional delay of a request or answer whose packets were lost: the connection sends them again.
 const RESENT_MS: Millis = 400;
 
-/// See the module.
 pub(super) struct NetworkCard {
     no: HubNo,
     sessions: BTreeMap<HubNo, Session>,
@@ -36,7 +35,7 @@ struct Session {
     last_gossip: Option<(HubNo, u32)>,
 }
 
-/// Which of a maker's messages were seen: the newest, and a bit for each of the 64 before it.
+/// Deduplication window for one sender: the newest message number, and a bit for each of the 64 before it.
 #[derive(Clone, Copy, Default)]
 struct Seen {
     newest: u32,
@@ -44,23 +43,19 @@ struct Seen {
 }
 
 impl NetworkCard {
-    /// A card without sessions.
     pub(super) fn new(no: HubNo, hubs: usize, random: SeededRandom) -> Self {
         let seen = vec![Seen::default(); hubs];
         Self { no, sessions: BTreeMap::new(), outbox: Vec::new(), lost: 0, count: 0, made: 0, seen, random }
     }
 
-    /// A session begins.
     pub(super) fn open(&mut self, peer: HubNo, number: u32) {
         self.sessions.insert(peer, Session { number, last_arrival: 0, last_gossip: None });
     }
 
-    /// A session ends.
     pub(super) fn close(&mut self, peer: HubNo) {
         self.sessions.remove(&peer);
     }
 
-    /// The programs end.
     pub(super) fn close_all(&mut self) {
         self.sessions.clear();
         self.seen.fill(Seen::default());
@@ -76,14 +71,13 @@ impl NetworkCard {
         self.sessions.keys().copied().collect()
     }
 
-    /// Makes a gossip message.
     pub(super) fn make(&mut self, bytes: Vec<u8>) -> Arc<Gossip> {
         self.made += 1;
         let id = MessageId(Sha256::digest(&bytes).into());
         Arc::new(Gossip::new(self.no, self.made, id, bytes))
     }
 
-    /// Whether a gossip message is new here; from then on it is not.
+    /// Marks a gossip message as seen, and returns whether it was new.
     pub(super) fn is_new(&mut self, from: HubNo, message: &Gossip) -> bool {
         let which = (message.maker, message.number);
         if let Some(session) = self.sessions.get_mut(&from) {
@@ -121,7 +115,7 @@ impl NetworkCard {
         self.post(to, at, number, body);
     }
 
-    /// Counts everything that this hub causes, so that no two events have the same place in the order.
+    /// Returns the next sequence number, which breaks ties between this hub's events.
     pub(super) fn next_count(&mut self) -> u32 {
         self.count += 1;
         self.count
@@ -137,7 +131,6 @@ impl Seen {
     fn is_new(&mut self, number: u32) -> bool {
         if number > self.newest {
             let ahead = number - self.newest;
-            // The former newest becomes one of those before.
             self.before = self.before.checked_shl(ahead).unwrap_or(0) | 1u64.checked_shl(ahead - 1).unwrap_or(0);
             self.newest = number;
             return true;

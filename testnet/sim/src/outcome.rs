@@ -1,4 +1,4 @@
-//! What a run showed.
+//! Results of a simulation: statistics, violations and the trace.
 
 use std::collections::BTreeMap;
 use std::collections::VecDeque;
@@ -15,23 +15,18 @@ use super::founding::HubNo;
 /// Lines of the trace that a failure shows unless told otherwise.
 pub(crate) const SHOWN_DEFAULT: usize = 60;
 
-/// What must never be.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Violation {
-    /// An honest hub did or found what it never may.
-    Fact {
-        /// Which.
-        hub: u32,
-        /// What, in words.
-        what: String,
-    },
-    /// Leaves that somebody was promised are not in the log.
+    /// An honest hub reported something that must never happen.
+    Fact { hub: u32, what: String },
+    /// Acknowledged leaves are missing from the log.
     Lost { hub: u32, leaves: usize },
     /// A HEADS leaf does not bind the heads that the log has named.
     Unbound { hub: u32, index: u64 },
-    /// HEADS leaves beget HEADS leaves.
+    /// HEADS leaves keep triggering each other in an idle network.
     Restless { hub: u32, heads: u32, allowed: u32 },
-    /// The hubs do not become equal.
+    /// The hubs did not converge.
     Unequal(String),
 }
 
@@ -44,25 +39,25 @@ impl fmt::Display for Violation {
                 write!(f, "HEADS leaf {index} of hub {hub} binds other heads than it named")
             }
             Self::Restless { hub, heads, allowed } => {
-                write!(f, "hub {hub} wrote {heads} HEADS leaves in silence, {allowed} at most are due")
+                write!(f, "hub {hub} wrote {heads} HEADS leaves while idle, expected at most {allowed}")
             }
-            Self::Unequal(what) => write!(f, "not equal in time: {what}"),
+            Self::Unequal(what) => write!(f, "hubs did not converge in time: {what}"),
         }
     }
 }
 
-/// Figures of a run that held.
+/// Statistics of a successful run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Outcome {
     /// Leaves in all honest logs together.
     pub(crate) leaves: u64,
-    /// Leaves that were promised to publishers.
+    /// Leaves acknowledged to publishers.
     pub(crate) promised: u64,
     /// Events processed.
     pub(crate) events: u64,
     /// Gossip messages lost.
     pub(crate) lost: u64,
-    /// Simulated time from the last fault until all were equal.
+    /// Simulated time from the last fault until convergence.
     pub(crate) settled_ms: Millis,
     /// Power failures by moment.
     pub(crate) crashes: BTreeMap<String, u64>,
@@ -72,13 +67,13 @@ pub(crate) struct Outcome {
     pub(crate) pulled_back: u64,
     /// Start-up gates that only operators could open.
     pub(crate) opened_by_operators: u64,
-    /// Second processes.
+    /// Duplicate writers started.
     pub(crate) twins: u64,
     /// Writers stopped by their fence.
     pub(crate) halted: u64,
     /// Hubs that lied.
     pub(crate) liars: u64,
-    /// Times that a hub convicted a log of a fork.
+    /// Fork detections, summed over all hubs.
     pub(crate) convictions: u64,
     /// Digest over everything that happened: equal for equal plans.
     pub(crate) trace: String,
@@ -104,13 +99,12 @@ impl Outcome {
 /// A run that broke an invariant.
 #[derive(Clone, Debug)]
 pub(crate) struct Failure {
-    /// Which.
     pub(crate) violation: Violation,
     /// What happened before, a line each.
     pub(crate) trace: String,
 }
 
-/// The last facts, and a digest over all.
+/// The most recent trace lines, and a digest of the whole trace.
 pub(super) struct Trace {
     shown_max: usize,
     last: VecDeque<(Millis, Option<HubNo>, String)>,
@@ -118,12 +112,10 @@ pub(super) struct Trace {
 }
 
 impl Trace {
-    /// Keeps so many lines.
     pub(super) fn new(shown_max: usize) -> Self {
         Self { shown_max, last: VecDeque::new(), digest: Sha256::new() }
     }
 
-    /// Takes a line.
     pub(super) fn note(&mut self, at: Millis, hub: Option<HubNo>, what: String) {
         self.digest.update(at.to_be_bytes());
         self.digest.update(hub.map_or(u32::MAX, |hub| hub.0).to_be_bytes());
@@ -134,7 +126,6 @@ impl Trace {
         }
     }
 
-    /// The last lines.
     pub(super) fn render(&self) -> String {
         let mut out = String::new();
         for (at, hub, what) in &self.last {
@@ -145,7 +136,7 @@ impl Trace {
         out
     }
 
-    /// Digest over all lines and what the hubs add.
+    /// Combines the trace digest with the hubs' event digests.
     pub(super) fn finish(mut self, hubs: impl Iterator<Item = u64>) -> String {
         hubs.for_each(|digest| self.digest.update(digest.to_be_bytes()));
         data_encoding::HEXLOWER.encode(&self.digest.finalize())

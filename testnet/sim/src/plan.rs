@@ -1,4 +1,4 @@
-//! What a run is made of: a seed decides the rest.
+//! The parameters of a simulation.
 
 use std::fmt;
 
@@ -6,12 +6,9 @@ use super::event::Millis;
 use super::random::SeededRandom;
 use super::weather::Weather;
 
-/// How a run is made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Plan {
-    /// Seed of everything.
     pub(crate) seed: u64,
-    /// Hubs.
     pub(crate) hubs: usize,
     /// Publishes spread over the active phase.
     pub(super) publishes: usize,
@@ -19,47 +16,44 @@ pub(crate) struct Plan {
     pub(super) leaves_max: u64,
     /// What goes wrong in the active phase.
     pub(super) faults: Faults,
-    /// Networks, disks and tokens in the active phase and after it.
+    /// Failure rates of networks, disks and tokens during the whole run.
     pub(super) weather: Weather,
     /// Length of the active phase.
     pub(super) active_ms: Millis,
-    /// How long all may take to become equal afterwards.
+    /// Time allowed for convergence after the active phase.
     pub(super) settle_ms: Millis,
-    /// How long silence is watched then.
+    /// Length of the idle phase after convergence.
     pub(super) quiet_ms: Millis,
-    /// A fault of the executor that a test must notice.
+    /// An injected bug that the invariants must detect.
     pub(super) sabotage: Option<Sabotage>,
 }
 
-/// How many of each.
+/// The number of faults of each kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Faults {
     /// Power failures around a command of a writer.
     pub(super) crashes: usize,
     /// Hubs that leave and come back.
     pub(super) absences: usize,
-    /// Splits of the network.
     pub(super) partitions: usize,
-    /// Clocks that are set.
     pub(super) clock_jumps: usize,
     /// Databases replaced by an old copy.
     pub(super) restores: usize,
     /// Second processes with the same key.
     pub(super) twins: usize,
-    /// Hubs that lie.
     pub(super) liars: usize,
 }
 
-/// Deliberate faults of the simulated executor. No shipped code knows them: they show that the invariants notice.
+/// Bugs to inject into the simulator, to show that the invariants detect them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Sabotage {
-    /// The start-up gate is opened without asking anybody.
+    /// Skip the start-up check.
     Gate,
-    /// The fence is moved without looking at what it holds.
+    /// Overwrite the fence without comparing its value.
     Fence,
-    /// The writer goes on before the database is synced.
+    /// Continue before the database is synced.
     WriteOrder,
-    /// HEADS leaves of others make a HEADS leaf due.
+    /// Write a HEADS leaf in response to other hubs' HEADS leaves.
     Heads,
 }
 
@@ -71,7 +65,7 @@ const DAY_MS: u64 = 86_400_000;
 const PART: u64 = 0x706c_616e;
 
 impl Plan {
-    /// Everything goes wrong, how much of it the seed decides.
+    /// A plan with all kinds of faults, in amounts chosen by the seed.
     pub(crate) fn chaos(seed: u64, hubs: usize) -> Self {
         let mut random = SeededRandom::of(seed, PART);
         // A few of everything in a small consortium, more of the ordinary faults in a large one.
@@ -101,7 +95,7 @@ impl Plan {
             weather,
             active_ms: 120_000,
             settle_ms: 900_000,
-            // HEADS leaves that beget others would do so every minute.
+            // Long enough to reveal a feedback loop of HEADS leaves, which would repeat every minute.
             quiet_ms: QUIET_MS,
             sabotage: None,
         }
@@ -124,7 +118,6 @@ impl Plan {
         }
     }
 
-    /// The same with a deliberate fault, or without one.
     pub(crate) const fn with(self, sabotage: Option<Sabotage>) -> Self {
         Self { sabotage, ..self }
     }

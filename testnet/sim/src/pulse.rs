@@ -1,4 +1,4 @@
-//! The heartbeat of a simulated hub: the real machine says what is due, and this makes the leaves as the node does.
+//! Builds the leaves that the real `Heartbeat` state machine requests, as the node does.
 
 use std::collections::VecDeque;
 
@@ -20,12 +20,11 @@ use super::random::SeededRandom;
 pub(super) enum Beat {
     /// HEADS, and the table after it.
     Heads(HeadsTable),
-    /// The slot that began then.
+    /// A slot leaf, with the slot's start time.
     Slot(UnixSeconds),
 }
 
 impl Beat {
-    /// What it settles.
     pub(super) const fn due(&self) -> Due {
         match self {
             Self::Heads(_) => Due::Heads,
@@ -34,7 +33,7 @@ impl Beat {
     }
 }
 
-/// What is due, and what was named so far.
+/// The heartbeat's pending leaves, and the heads that it has confirmed so far.
 pub(super) struct Pulse {
     heartbeat: Heartbeat,
     table: HeadsTable,
@@ -54,12 +53,11 @@ impl Pulse {
         Self { heartbeat: Heartbeat::resume(None, last_slot), table, overdue: VecDeque::new(), writing: false }
     }
 
-    /// Another log gained a leaf that counts.
+    /// Records that another log grew by a leaf that needs confirming.
     pub(super) fn noteworthy_change(&mut self, now: UnixSeconds) {
         self.heartbeat.noteworthy_change(now);
     }
 
-    /// Time passed.
     pub(super) fn tick(&mut self, now: UnixSeconds) {
         for due in self.heartbeat.tick(now) {
             if !self.overdue.contains(&due) {
@@ -95,7 +93,7 @@ impl Pulse {
         })
     }
 
-    /// The leaf on its way was answered. What was not written stays due.
+    /// Completes the pending append. If it failed, the leaf remains due.
     pub(super) fn answered(&mut self, beat: Beat, written: bool) {
         self.writing = false;
         if written {
@@ -107,7 +105,7 @@ impl Pulse {
     }
 }
 
-/// Takes over what a HEADS leaf names; others name nothing.
+/// Adds the heads in a HEADS leaf to `table`. Ignores other leaves.
 pub(super) fn name_all(table: &mut HeadsTable, hub: HubNo, entry: &Entry) {
     let opening = entry.opening.as_ref().filter(|_| entry.leaf.kind == LeafKind::Heads);
     let share = opening.and_then(|opening| PublicShare::decode(&entry.leaf, &hub.log(), &opening.share).ok());
@@ -118,14 +116,13 @@ pub(super) fn name_all(table: &mut HeadsTable, hub: HubNo, entry: &Entry) {
     }
 }
 
-/// A leaf that says nothing to others, as publishes and slots look from outside.
+/// A random private leaf, which is how peers see publishes and slots.
 pub(super) fn private_entry(time: UnixSeconds, random: &mut SeededRandom) -> Entry {
     let commitment = cresset_protocol::ids::Commitment(random.bytes32());
     let binding = Binding(random.bytes32());
     Entry::bare(Leaf { kind: LeafKind::Private, flags: LeafFlags::default(), time, commitment, binding })
 }
 
-/// A leaf whose opening goes with it.
 pub(super) fn public_entry(
     hub: HubNo,
     time: UnixSeconds,

@@ -1,6 +1,6 @@
 //! Seeded randomness: SplitMix64. The same seed gives the same run on every machine.
 
-/// The generator.
+/// A deterministic, non-cryptographic random number generator.
 #[derive(Clone, Debug)]
 pub struct SeededRandom {
     state: u64,
@@ -12,7 +12,7 @@ impl SeededRandom {
         Self { state: seed }
     }
 
-    /// A generator of its own for the n-th part of what a seed decides.
+    /// Derives an independent generator for one `part` of a seeded run.
     pub fn of(seed: u64, part: u64) -> Self {
         let mut first = Self::new(seed);
         let mut second = Self::new(first.next() ^ part.wrapping_mul(0xd6e8_feb8_6659_fd93));
@@ -47,7 +47,7 @@ impl SeededRandom {
         self.below(1_000) < per_mille
     }
 
-    /// One of them; there must be one.
+    /// Returns a random element. The slice must not be empty.
     pub fn pick<'a, T>(&mut self, of: &'a [T]) -> &'a T {
         &of[self.below(of.len() as u64) as usize]
     }

@@ -12,24 +12,21 @@ use cresset_protocol::log::package::Package;
 use super::event::{EntriesRequest, Millis};
 use super::founding::{CONSORTIUM, HubNo};
 
-/// After this long without a package somebody else is asked.
+/// Time without a package after which another peer is asked.
 const PATIENCE_MS: Millis = 10_000;
 
-/// A recovery under way.
 pub(super) struct Recovery {
-    /// The verified head that a peer told.
+    /// The verified head to recover up to.
     pub(super) head: SignedCheckpoint,
-    /// Over the leaves that are back.
     pub(super) frontier: Frontier,
     /// Leaves pulled so far.
     pub(super) entries: Vec<Arc<Entry>>,
     heard: Millis,
-    /// What was there when somebody was last asked.
+    /// Recovered size at the time of the last request.
     before: TreeSize,
 }
 
 impl Recovery {
-    /// Goes from what the disk has signed to a head that a peer told.
     pub(super) const fn new(from: Frontier, head: SignedCheckpoint, now: Millis) -> Self {
         let before = from.size();
         Self { head, frontier: from, entries: Vec::new(), heard: now, before }
@@ -44,17 +41,16 @@ impl Recovery {
         (from < head.0).then_some(EntriesRequest { log, from: LeafIndex(from), to, head })
     }
 
-    /// Whether the last one who was asked gave anything.
+    /// Whether the last request yielded any leaves.
     pub(super) fn has_progressed(&self) -> bool {
         self.frontier.size() > self.before
     }
 
-    /// Whether nothing came for too long.
     pub(super) const fn is_stalled(&self, now: Millis) -> bool {
         now >= self.heard + PATIENCE_MS
     }
 
-    /// Takes a package; what does not verify is not used.
+    /// Applies a package, or ignores it if it does not verify.
     pub(super) fn package(&mut self, log: HubNo, bytes: &[u8], now: Millis) {
         let package = Package::decode(bytes);
         let verified =
@@ -66,7 +62,6 @@ impl Recovery {
         }
     }
 
-    /// Size of the log when it is back.
     pub(super) const fn size(&self) -> TreeSize {
         self.head.checkpoint.size
     }

@@ -9,7 +9,6 @@ use cresset_protocol::signing::{
 };
 use sha2::{Digest, Sha256};
 
-/// Verifies them.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct KeyedHash;
 

@@ -1,4 +1,4 @@
-//! What all hubs of a simulation read, from any thread.
+//! State shared by all simulated hubs, across threads.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
@@ -14,7 +14,6 @@ use super::links::Links;
 use super::plan::{Plan, Sabotage};
 use super::weather::Weather;
 
-/// The surroundings of every hub.
 pub(super) struct Surroundings {
     pub(super) hubs: usize,
     pub(super) directory: Arc<Directory>,
@@ -27,7 +26,6 @@ pub(super) struct Surroundings {
 }
 
 impl Surroundings {
-    /// Founds a consortium.
     pub(super) fn new(plan: &Plan) -> Self {
         Self {
             hubs: plan.hubs,
@@ -41,22 +39,20 @@ impl Surroundings {
         }
     }
 
-    /// Keys of a hub's log.
     pub(super) fn keys(&self, hub: HubNo) -> &LogKeys {
         &self.keys[hub.index()]
     }
 
-    /// What a hub's log released.
     pub(super) fn released(&self, log: HubNo) -> RwLockReadGuard<'_, Archive> {
         self.archives[log.index()].read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A hub's log releases leaves under a head. True if that contradicts an earlier one. Only the hub itself does this, and
-    /// nobody asks for a head before it was sent: the run stays the same whoever is faster.
+    /// Archives released leaves, and returns whether they fork the log. This is deterministic across threads, because only the
+    /// owner writes, and nobody reads a head before it is sent.
     pub(super) fn release(&self, log: HubNo, first: LeafIndex, entries: &[Arc<Entry>], head: ReleasedHead) -> bool {
         let mut archive = self.archives[log.index()].write().unwrap_or_else(PoisonError::into_inner);
         let forks = archive.release(BranchNo::default(), first, entries, head).forks;
-        // Whoever reads `forked` goes on to an archive.
+        // Avoid a deadlock: readers lock `forked` before an archive.
         drop(archive);
         if forks {
             self.forked.write().unwrap_or_else(PoisonError::into_inner).insert(log);
@@ -64,7 +60,7 @@ impl Surroundings {
         forks
     }
 
-    /// Logs that released more than one history: no head of any other contradicts a disk.
+    /// The forked logs. Only their heads can contradict a mirror.
     pub(super) fn forked(&self) -> RwLockReadGuard<'_, BTreeSet<HubNo>> {
         self.forked.read().unwrap_or_else(PoisonError::into_inner)
     }

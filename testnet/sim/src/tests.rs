@@ -1,4 +1,4 @@
-//! Few seeds of everything; `cresset-testnet simulate --minutes` runs many.
+//! Runs each test with a few seeds; `cresset-testnet simulate --minutes` runs many.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;

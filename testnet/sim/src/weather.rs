@@ -1,9 +1,8 @@
-//! How bad networks, disks and tokens are.
+//! Failure rates and delays of the simulated networks, disks and tokens.
 
 use super::event::Millis;
 use super::random::SeededRandom;
 
-/// Chances and delays of everything that takes time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Weather {
     /// Gossip messages lost, in 1,000.

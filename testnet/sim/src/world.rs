@@ -1,5 +1,4 @@
-//! The world: lets all hubs live side by side for as long as no message can pass between them, carries what they sent, and
-//! shows what they did to the judge.
+//! The simulation loop: advances all hubs by the minimum link latency, delivers their messages and checks the invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,37 +21,38 @@ use super::random::SeededRandom;
 use super::surroundings::Surroundings;
 
 const PART: u64 = 0x0077_6f72_6c64;
-/// How often it is looked whether everything came to rest.
+/// Interval between convergence checks.
 const LOOK_MS: Millis = 1_000;
-/// After a hub hung up on a neighbour it is dialled again.
+/// Delay before a dropped connection is reopened.
 const REDIAL_MS: Millis = 10_000;
-/// Starts after which somebody publishes before the gate is open, in 1,000.
+/// Chance that a client publishes before the start-up check has finished.
 const IMPATIENT_PER_MILLE: u64 = 500;
-/// How long operators take to look after a hub that calls for them.
+/// Reaction time of the simulated operators.
 const PEOPLE_MS: Millis = 30_000;
-/// Fewer hubs with something to do at once than this are not worth handing to another thread.
+/// Minimum number of busy hubs per parallel task.
 const BUSY_PER_TASK_MIN: usize = 8;
 
-/// Something that the world does at a planned moment.
+/// A scheduled intervention in the simulation.
 #[derive(Clone, Debug)]
 pub(super) enum Control {
-    /// A hub's programs start, if they do not run.
     Start(HubNo),
-    /// They are stopped for a while.
+    /// Stops a hub temporarily.
     Leave(HubNo),
     /// The network splits in two.
     Split(BTreeSet<HubNo>),
-    /// It is one again.
+    /// Ends the partition.
     Heal,
     /// Somebody copies a database with its fence.
     Copy(HubNo),
-    /// And puts the copy back.
-    Restore { hub: HubNo, with_fence: bool },
+    /// Restores the copy made by `Copy`.
+    Restore {
+        hub: HubNo,
+        with_fence: bool,
+    },
     /// A second process starts.
     AddTwin(HubNo),
-    /// It is noticed and stopped.
     EndTwin(HubNo),
-    /// Operators look after a hub whose fence names a head that nobody shows.
+    /// Operators override the start-up check of a hub whose fence names a head that no peer has.
     OpenGate(HubNo),
     /// A hub begins to lie.
     Lie(HubNo, Vice),
@@ -60,11 +60,10 @@ pub(super) enum Control {
     Redial(HubNo, HubNo),
     /// No more faults.
     Calm,
-    /// Has everything come to rest?
+    /// Checks for convergence.
     Look,
 }
 
-/// See the module.
 pub(crate) struct World {
     pub(super) plan: Plan,
     pub(super) surroundings: Surroundings,
@@ -90,21 +89,21 @@ pub(crate) struct World {
     is_parallel: bool,
 }
 
-/// What the world waits for.
+/// The phases after fault injection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// That all hubs are equal.
+    /// Waiting for the hubs to converge.
     Settling,
-    /// That silence has lasted.
-    Quiet { until: Millis },
-    /// That all are equal once more.
+    /// Observing the idle network.
+    Quiet {
+        until: Millis,
+    },
+    /// Waiting for the hubs to converge again.
     Closing,
-    /// Nothing.
     Over,
 }
 
 impl World {
-    /// Founds a consortium and plans its fate.
     pub(crate) fn new(plan: Plan) -> Self {
         let surroundings = Surroundings::new(&plan);
         let hubs = founding::hubs(plan.hubs).map(|no| Hub::new(no, &surroundings, plan.seed)).collect();
@@ -133,19 +132,18 @@ impl World {
         world
     }
 
-    /// Lets hubs live side by side, on the threads of the pool that [`World::run`] is called in. The run is the same.
+    /// Runs hubs in parallel on the thread pool that calls [`World::run`]. The result does not change.
     pub(crate) const fn in_parallel(mut self) -> Self {
         self.is_parallel = true;
         self
     }
 
-    /// Keeps so many lines of the trace for the case that an invariant breaks.
     pub(crate) fn with_lines(mut self, lines: usize) -> Self {
         self.trace = Trace::new(lines);
         self
     }
 
-    /// Runs until everything came to rest; `progress` hears the simulated time.
+    /// Runs to completion, passing the simulated time to `progress`.
     ///
     /// # Errors
     /// The first invariant that broke, with what happened before.
@@ -163,19 +161,17 @@ impl World {
         }
     }
 
-    /// Plans something.
     pub(super) fn control(&mut self, at: Millis, control: Control) {
         self.controls_made += 1;
         self.controls.insert((at, self.controls_made), control);
     }
 
-    /// Plans something for a random moment some time after another.
+    /// Schedules `control` a random time in `wait` after `from`.
     pub(super) fn control_within(&mut self, from: Millis, wait: std::ops::Range<Millis>, control: Control) {
         let at = from + self.random.within(wait);
         self.control(at, control);
     }
 
-    /// Switches a hub on.
     pub(super) fn start(&mut self, hub: HubNo) {
         if self.hubs[hub.index()].node.is_none() {
             self.hubs[hub.index()].start(self.now, &self.surroundings);
@@ -188,8 +184,8 @@ impl World {
 
     /// Opens every session that should be open and closes every other.
     ///
-    /// Real hubs have sessions with all others. In a large network simulated ones keep a few, and take up the rest where their
-    /// start-up gate needs the answers of more than half of all hubs.
+    /// Real hubs form a full mesh. In a large simulation, hubs connect only to a few neighbours, unless their start-up check needs
+    /// responses from a majority.
     pub(super) fn dial(&mut self) {
         let mut pairs = BTreeSet::new();
         for a in founding::hubs(self.plan.hubs) {
@@ -206,24 +202,22 @@ impl World {
         pairs.into_iter().for_each(|(a, b)| self.open(a, b));
     }
 
-    /// Notes something that a hub did not do itself.
+    /// Records something that the simulator did to a hub.
     pub(super) fn tell(&mut self, hub: HubNo, fact: Fact) {
         self.outcome.count(&fact);
         self.note(Some(hub), fact.to_string());
     }
 
-    /// Writes a line into the trace.
     pub(super) fn note(&mut self, hub: Option<HubNo>, what: String) {
         self.trace.note(self.now, hub, what);
     }
 
-    /// Looks whether the next stage is reached.
     pub(super) fn look(&mut self) {
         self.stage = match self.stage {
             Stage::Settling if self.first_difference().is_none() => {
                 self.outcome.settled_ms = self.now - self.plan.active_ms;
                 self.judge.silence(self.plan.hubs);
-                self.note(None, "all hubs are equal; silence begins".into());
+                self.note(None, "hubs converged; idle phase begins".into());
                 Stage::Quiet { until: self.now + self.plan.quiet_ms }
             }
             Stage::Quiet { until } if self.now >= until => Stage::Closing,
@@ -241,7 +235,7 @@ impl World {
             let Some(next) = control.into_iter().chain(event).min() else { break };
             let late = self.stage == Stage::Settling && next > self.plan.active_ms + self.plan.settle_ms;
             if late || next > end {
-                let what = self.first_difference().unwrap_or_else(|| "equal only after the last look".into());
+                let what = self.first_difference().unwrap_or_else(|| "converged only after the last check".into());
                 return Err(Violation::Unequal(what));
             }
             self.now = next;
@@ -260,7 +254,7 @@ impl World {
         self.judge.at_rest(&self.surroundings, self.plan.quiet_ms, slot_times)
     }
 
-    /// Every hub lives until then. None can hear of another before, so the order does not matter.
+    /// Runs every hub up to `until`. No new message can arrive before then, so the order does not matter.
     fn let_live(&mut self, until: Millis) {
         let surroundings = &self.surroundings;
         let busy = self.hubs.iter_mut().filter(|hub| hub.agenda.next_at().is_some_and(|at| at < until));
@@ -272,7 +266,7 @@ impl World {
         }
     }
 
-    /// Carries messages and judges facts.
+    /// Delivers outgoing messages and checks the hubs' observations.
     fn collect(&mut self) -> Result<(), Violation> {
         let mut facts = Vec::new();
         for at in 0..self.hubs.len() {
@@ -282,7 +276,7 @@ impl World {
             for (to, scheduled) in outbox.drain(..) {
                 self.hubs[to.index()].agenda.push(scheduled);
             }
-            // The buffer goes back, so that it grows only once.
+            // Reuse the allocation.
             self.hubs[at].card.outbox = outbox;
         }
         facts.sort_by_key(|(at, hub, _)| (*at, *hub));
@@ -358,7 +352,7 @@ impl World {
         self.unknown_fork()
     }
 
-    /// A fork that one honest hub knows and another does not, or counts up to another leaf.
+    /// Describes a fork on whose existence or position honest hubs disagree.
     fn unknown_fork(&self) -> Option<String> {
         for log in &self.judge.liars {
             let frozen = || self.honest().map(|hub| (hub, self.hubs[hub.index()].frozen_at(&log.log())));

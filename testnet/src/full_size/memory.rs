@@ -1,11 +1,11 @@
-//! Whether memory stays flat.
+//! Checks that memory use does not keep growing.
 
 /// By how much a hub's peak in the last quarter of a run may exceed its peak in the first half.
 pub(super) const GROWTH_MAX: f64 = 1.25;
 /// In a shorter run the caches and write buffers are still filling.
 pub(super) const JUDGED_FROM_MINUTES: u64 = 30;
 
-/// The highest such ratio among the hubs. Each sample has the resident memory of every hub.
+/// The highest ratio of late to early peak memory among the hubs. Each sample has one value per hub.
 pub(super) fn growth(samples: &[Vec<u64>]) -> Option<f64> {
     let early = &samples[..samples.len() / 2];
     let late = &samples[samples.len() * 3 / 4..];

@@ -25,14 +25,14 @@ use crate::{figures, founding};
 
 const OFFICERS: usize = 3;
 const DELIVERED_PERCENT_MIN: f64 = 99.0;
-/// The network is partitioned once in each cycle, during its second quarter. Figures are printed at the end of each quarter.
+/// The network is partitioned once in each cycle, during its second quarter. Results are printed at the end of each quarter.
 const CYCLE_MAX: Duration = Duration::from_secs(120);
 const CONVERGENCE_DEADLINE: Duration = Duration::from_secs(900);
 
 /// The size of the consortium, its load and its network.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {
-    /// Hubs; the last one floods.
+    /// Number of hubs. The last one floods the network.
     #[arg(long, default_value_t = 27, value_parser = value_parser!(u8).range(3..=27))]
     hubs: u8,
     /// Minutes of load.
@@ -41,10 +41,10 @@ pub(crate) struct Options {
     /// Seconds between two events of an honest hub.
     #[arg(long, value_name = "SECONDS", default_value_t = 20, value_parser = value_parser!(u64).range(1..=60))]
     every: u64,
-    /// Events a second of the flooding hub.
+    /// Events per second from the flooding hub.
     #[arg(long, value_name = "EVENTS", default_value_t = 10, value_parser = value_parser!(u16).range(1..=2_000))]
     flood: u16,
-    /// Events that measure the capacity afterwards.
+    /// Number of events in the final throughput test.
     #[arg(long, value_name = "EVENTS", default_value_t = 1_000, value_parser = value_parser!(u16).range(1..=10_000))]
     burst: u16,
     /// Mean delay in one direction, in milliseconds.
@@ -55,7 +55,7 @@ pub(crate) struct Options {
     loss: u8,
 }
 
-/// Runs in a new directory, prints the figures, and fails if one misses its bound.
+/// Runs in a new directory, prints the results, and fails if any is out of bounds.
 pub(crate) fn run(directory: &Path, options: &Options) -> Result<()> {
     let story = Story::new();
     let programs = Programs::with_keys_in_files()?;
@@ -81,7 +81,7 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<()> {
         .as_ref()
         .ok()
         .map(|_| story.step(&format!("Send {} events to all hubs", options.burst), || run.burst()));
-    // The figures of a run that failed are still worth their table.
+    // Print the results even if the run failed.
     let capacity_per_s = capacity.as_ref().and_then(|measured| measured.as_ref().ok().copied());
     let judged = run.report(&story, &samples, converged.as_ref().ok().copied(), capacity_per_s);
     converged?;
@@ -146,7 +146,7 @@ impl Run<'_> {
         self.wan.partition(&[])?;
         let finished =
             async { tokio::time::timeout(CONVERGENCE_DEADLINE, futures::future::try_join_all(publishers)).await };
-        self.runtime.block_on(finished).context("a hub does not answer a publish")??;
+        self.runtime.block_on(finished).context("a publish timed out")??;
         Ok(samples)
     }
 
@@ -168,7 +168,7 @@ impl Run<'_> {
         );
     }
 
-    /// Returns how long it took.
+    /// Waits for all hubs to converge, and returns the elapsed time.
     fn converge(&self) -> Result<Duration> {
         let began = Instant::now();
         let tally = self.traffic.tally();
@@ -194,7 +194,7 @@ impl Run<'_> {
         Ok(began.elapsed())
     }
 
-    /// Events a second, from the publish until the last hub has stored the last one.
+    /// Events per second, from the publish until the last hub has stored the last one.
     fn burst(&self) -> Result<f64> {
         let site = &self.sites[0];
         let document = traffic::feed("burst", self.options.burst.into());
@@ -262,7 +262,7 @@ impl Run<'_> {
                 }),
             ),
         ];
-        println!("\nFigures of {} hubs in {} min", self.sites.len(), self.options.minutes);
+        println!("\nResults for {} hubs in {} min", self.sites.len(), self.options.minutes);
         story.table(&rows.map(|(what, figure)| vec![what.to_owned(), figure]));
         tally.last_failure.iter().for_each(|failure| story.say(&format!("The last failed publish: {failure}")));
         ensure!(stopped > 0 && (lost > 0 || self.options.loss == 0), "the faults did not reach the hubs' traffic");

@@ -1,4 +1,4 @@
-//! What the hubs publish, and when it arrives.
+//! Generates traffic and records delivery times.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -25,7 +25,7 @@ pub(super) struct Traffic(Arc<Mutex<Tally>>);
 pub(super) struct Tally {
     /// When each honest event was handed to its hub, accepted or not.
     submitted: HashMap<String, Instant>,
-    /// How long each took to each other honest hub.
+    /// Delivery latency of each event to each other honest hub.
     pub(super) arrivals: Vec<Duration>,
     /// How many objects each hub lists, by country.
     pub(super) held: HashMap<String, u64>,
@@ -37,7 +37,7 @@ pub(super) struct Tally {
     pub(super) last_failure: Option<String>,
 }
 
-/// Deliveries to the flooder are not judged.
+/// Deliveries to the flooding hub are not counted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
     Honest,
@@ -57,7 +57,7 @@ struct Listed {
 }
 
 impl Tally {
-    /// The deliveries that are owed among this many honest hubs.
+    /// The number of deliveries expected among `hubs` honest hubs.
     pub(super) fn owed(&self, hubs: usize) -> usize {
         self.submitted.len() * (hubs - 1)
     }
@@ -76,7 +76,7 @@ impl Traffic {
     pub(super) async fn publish_honestly(self, site: HubSite, first: Instant, period: Duration, end: Instant) {
         let mut ticks = tokio::time::interval_at(first.into(), period);
         for number in 0_u64.. {
-            // By the schedule: a slow hub must not lower what it owes.
+            // Use the scheduled time, so that a slow hub cannot reduce the expected load.
             let due = ticks.tick().await.into_std();
             if due >= end {
                 return;
@@ -134,7 +134,6 @@ impl Traffic {
     }
 }
 
-/// A document with small events.
 pub(super) fn feed(name: &str, events: usize) -> Value {
     json!({ "response": Vec::from_iter((0..events).map(|number| fixture::small(&format!("{name} {number}")).1)) })
 }

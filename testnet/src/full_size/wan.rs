@@ -1,4 +1,4 @@
-//! A bad network: one namespace for each hub, around a router that delays, loses and partitions.
+//! An unreliable WAN: one network namespace per hub, around a router that adds delay, loss and partitions.
 //!
 //! The namespaces have no names and no link to the machine's network. Each lives as long as a child process, so none outlives this one.
 
@@ -25,7 +25,7 @@ pub(super) struct Wan {
 }
 
 impl Wan {
-    /// Packets towards a host take between half and one and a half times `delay_ms`, by its number.
+    /// Creates the network. Each host gets a delay between 0.5 and 1.5 times `delay_ms`.
     pub(super) fn create(directory: &Path, hosts: usize, delay_ms: u16, loss_percent: u8) -> Result<Self> {
         ensure!(rustix::process::geteuid().is_root(), "network namespaces need root");
         let log = directory.join("network.log");
@@ -62,7 +62,7 @@ impl Wan {
         if self.delay_line.is_some() { "a delay line in user space" } else { "netem" }
     }
 
-    /// Separates these hosts from the others; none heals the network.
+    /// Cuts the given hosts off from the others. An empty list ends the partition.
     pub(super) fn partition(&self, apart: &[usize]) -> Result<()> {
         let add = apart.iter().map(|n| format!("; add element ip faults apart {{ {} }}", address(*n, 2)));
         self.at_router("nft", &[&format!("flush set ip faults apart{}", add.collect::<String>())]).map(drop)
@@ -73,11 +73,11 @@ impl Wan {
         let rules = self.at_router("nft", &["list chain ip faults forward"])?;
         let counts = rules.split("counter packets ").skip(1).filter_map(|rest| rest.split(' ').next()?.parse().ok());
         let [out, back, lost, passed]: [u64; 4] =
-            counts.collect::<Vec<_>>().try_into().ok().context("nft lists other counters")?;
+            counts.collect::<Vec<_>>().try_into().ok().context("unexpected counters in the output of nft")?;
         Ok([out + back, lost, passed])
     }
 
-    /// Milliseconds between the first and the last host and back; `None` while they are apart.
+    /// Round-trip time between the first and last host, or `None` during a partition.
     pub(super) fn round_trip_ms(&self) -> Option<f64> {
         let mut ping = in_namespace(self.hosts.first()?.pid(), &mortal_command(Path::new("ping")));
         ping.args(["-nq", "-c", "3", "-i", "0.1", "-W", "1"]).arg(address(self.hosts.len() - 1, 2).to_string());
@@ -130,7 +130,7 @@ impl Wan {
 /// A process that holds a new namespace.
 fn namespace(log: &Path) -> Result<Daemon> {
     let holder = Daemon::start(mortal_command(Path::new("unshare")).args(["--net", "sleep", "infinity"]), log)?;
-    // Until then, whatever enters its namespace would change the machine's network.
+    // Wait for `unshare` to take effect, or later commands would change the host's own network.
     let own = std::fs::read_link("/proc/self/ns/net")?;
     eventually("a network namespace", START_DEADLINE, || {
         Ok((std::fs::read_link(format!("/proc/{}/ns/net", holder.pid()))? != own).then_some(()))

@@ -24,14 +24,14 @@ use crate::webhook::Webhook;
 use crate::{accounts, figures, fixture};
 
 pub(super) const HUBS: usize = 10;
-/// After each alert, so that its nine receipts, which follow by a quarter of a second, do not count against the next sample.
+/// Pause after each alert, so that its receipts (250 ms later) do not slow the next sample.
 const PAUSE: Duration = Duration::from_millis(500);
-/// The first alerts grant the audience's key, which is made once a day.
+/// Alerts left unmeasured, because the first ones also distribute the daily audience key.
 const WARM_UP: usize = 2;
 const DEADLINE: Duration = Duration::from_secs(120);
 const IMPORT_DEADLINE: Duration = Duration::from_secs(1_800);
 
-/// With and without other work.
+/// Alert latency, when idle and during an import.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Alerts {
     pub(super) idle: Phase,
@@ -46,7 +46,7 @@ pub(crate) struct Phase {
     pub(super) samples: usize,
     pub(super) webhook_ms: [f64; 2],
     pub(super) console_ms: [f64; 2],
-    /// The limit: an urgent event, published before each alert, is stored.
+    /// Baseline: the delivery time of an urgent event published before each alert.
     pub(super) stored_ms: [f64; 2],
 }
 
@@ -125,7 +125,7 @@ impl Bench<'_> {
         })
     }
 
-    /// Until the last webhook, and until the last console.
+    /// Sends an alert, and returns the times until the last webhook and the last console received it.
     fn alert(&mut self) -> Result<(Duration, Duration)> {
         let pages = self.runtime.block_on(try_join_all(self.consoles.iter().map(Console::open)))?;
         let pages: Vec<_> = pages.into_iter().map(|page| self.runtime.spawn(page.until_news())).collect();
@@ -194,7 +194,7 @@ impl Console {
         Ok(Self { http, url: url.to_owned(), cookie: cookies.collect::<Vec<_>>().join("; ") })
     }
 
-    /// A new page for each alert, because a page stops counting at some point.
+    /// Opens a new event stream. Each alert needs one, because a page's counter is capped.
     async fn open(&self) -> Result<Page> {
         let events = self.http.get(format!("{}/events", self.url)).header(COOKIE, &self.cookie).send().await?;
         ensure!(events.status().is_success(), "the console responds with {}", events.status());

@@ -1,4 +1,4 @@
-//! One large attachment is added, fetched and saved, beside `openssl dgst -sha256`; alerts with and without a fetch.
+//! Benchmarks adding, fetching and saving a large attachment against `openssl dgst -sha256`, and alerts during a fetch.
 
 use std::path::Path;
 use std::process::Command;
@@ -23,10 +23,10 @@ const ORIGIN: usize = 0;
 const RECEIVER: usize = 1;
 /// After each alert, so that its receipt does not count against the next sample.
 const PAUSE: Duration = Duration::from_millis(500);
-/// The first alerts grant the audience's key.
+/// Alerts left unmeasured, because the first ones also distribute the audience key.
 const WARM_UP: usize = 2;
 
-/// Rates are in MiB a second.
+/// Rates are in MiB per second.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Attachments {
     pub(super) mib: u64,
@@ -57,7 +57,7 @@ pub(super) fn measure(
 
     let recording = Recording::write(directory.join("recording.h5"), mib)?;
     let digest = || run(Command::new("openssl").args(["dgst", "-sha256"]).arg(&recording.path), &[0]);
-    // The first pass fills the page cache for all.
+    // Warm the page cache.
     digest()?;
     let (openssl_per_s, _) = rate(&recording, digest)?;
     let pids = [
@@ -87,12 +87,11 @@ pub(super) fn measure(
         rate(&recording, || run(receiver.command(&["attachment", "get", &id, "--out"]).arg(&out), &[0]))?;
     recording.check_copy(&out)?;
     let extra = |n: usize| {
-        let (peak, before) =
-            figures::peak_mib(pids[n]).zip(before[n]).context("the system does not tell a hub's memory")?;
+        let (peak, before) = figures::peak_mib(pids[n]).zip(before[n]).context("cannot read the hub's memory usage")?;
         anyhow::Ok(peak.saturating_sub(before))
     };
     let extra_mib = [extra(ORIGIN)?, extra(RECEIVER)?];
-    // The parts after this one need the room.
+    // Free the disk space for later benchmarks.
     for hub in [origin, receiver] {
         crate::disk::remove(&hub.site.data().join("attachments"))?;
     }

@@ -35,7 +35,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct BlockList {
     pub(crate) values: usize,
-    /// The hub opens and verifies every object for it.
+    /// The first download, for which the hub decrypts and verifies every object.
     pub(crate) first_ms: f64,
     /// After one more value was published.
     pub(crate) changed_ms: f64,
@@ -48,13 +48,13 @@ pub(crate) struct BlockList {
     /// From the start of the command or request.
     pub(crate) withdrawal_ms: f64,
     pub(crate) false_positive_ms: f64,
-    /// The most resident memory, less that before the first request.
+    /// Peak resident memory, minus that before the first request.
     pub(crate) more_mib: u64,
     pub(crate) text_mib: f64,
     pub(crate) rules_mib: usize,
-    /// The guard checks all values, in this process. A hub does so once for each version of an object.
+    /// Time for the false-positive guard to check all values in this process. A hub does so once per object version.
     pub(crate) guard_ms: f64,
-    /// This process sorts the values and joins them.
+    /// Baseline: sorting and joining the values in this process.
     pub(crate) sort_ms: f64,
     /// A request that does nothing.
     pub(crate) round_trip_ms: f64,
@@ -88,12 +88,12 @@ pub(super) fn measure(
     story.step("Restart the hub and download its lists", || {
         network.stop(hub)?;
         network.restart(hub)?;
-        // After a start the log opens once a peer has confirmed its head.
+        // A restarted hub cannot sign until a peer has confirmed its log.
         network.restart(peer)?;
         network.wait_until_connected()?;
         publish(runtime, &network.hub(hub), large..large + 1, 1)?;
         network.stop(peer)?;
-        let pid = network.pid(hub).context("the hub does not run")?;
+        let pid = network.pid(hub).context("the hub is not running")?;
         let before = resident_mib(pid).context("the hub's memory is unknown")?;
         let mut figures = downloads(runtime, &network.hub(hub), &client, large)?;
         figures.more_mib = peak_mib(pid).context("the hub's memory is unknown")?.saturating_sub(before);
@@ -182,7 +182,7 @@ async fn download(client: &Client, target: &str, etag: Option<&str>) -> Result<D
 /// Milliseconds to sort and join the lines of a list, and for the guard to check them.
 fn limits(list: &str) -> (f64, f64) {
     let mut lines: Vec<&str> = list.lines().collect();
-    // The names are random, so this order is too.
+    // Shuffle by sorting on a random part of each name.
     lines.sort_by_key(|line| line.get(4..));
     let began = Instant::now();
     lines.sort_unstable();

@@ -1,4 +1,4 @@
-//! From a member of one consortium, over two bridges, to a member of another.
+//! Benchmarks transfers between two consortia, through both of their bridge hubs.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ use crate::process::Programs;
 use crate::story::Story;
 use crate::{figures, fixture};
 
-/// Each takes seconds, because both bridges poll.
+/// Few samples, because both bridges poll and each sample takes seconds.
 const SAMPLES_MAX: usize = 20;
 const DEADLINE: Duration = Duration::from_secs(3_600);
 
@@ -28,12 +28,12 @@ pub(crate) struct Bridge {
     pub(super) published_per_s: f64,
     /// From the start of the sending bridge until the far member has stored all.
     pub(super) crossed_per_s: f64,
-    /// Of the sending and the receiving bridge, from their start.
+    /// Peak memory of the sending and the receiving bridge.
     pub(super) peak_mib: [u64; 2],
     pub(super) samples: usize,
     /// Median and maximum of the time until the far member serves an object.
     pub(super) publication_ms: [f64; 2],
-    /// The same until it has stopped.
+    /// Median and maximum time until the far member stops serving a withdrawn object.
     pub(super) withdrawal_ms: [f64; 2],
 }
 
@@ -46,7 +46,7 @@ pub(super) fn measure(
 ) -> Result<Bridge> {
     let west = consortium::lay_out(directory, "west", &["AT", "LU"])?;
     let north = consortium::lay_out(directory, "north", &["FI", "SE"])?;
-    let (mut west, mut north) = story.step("Found two consortia with a bridge each", || {
+    let (mut west, mut north) = story.step("Create two consortia with a bridge each", || {
         let mut west = Consortium::start("west", programs, &west)?;
         let mut north = Consortium::start("north", programs, &north)?;
         west.appoint_bridge(&[(north.name, &north.id)])?;
@@ -56,7 +56,7 @@ pub(super) fn measure(
     let has = |count: usize| {
         move |hub: Hub<'_>| Ok((figures::objects_received(hub.site)? >= Some(count as u64)).then_some(()))
     };
-    // One after the other, because all hubs share the processors.
+    // Publish first and transfer afterwards, because all hubs share the CPUs.
     let published = story.step(&format!("Publish {objects} objects in bulk"), || {
         let published = throughput::publish(runtime, &west.network, MEMBER, objects)?;
         west.network.wait(BRIDGE, "every object", DEADLINE, has(objects))?;
@@ -68,11 +68,13 @@ pub(super) fn measure(
         west.network.stop(BRIDGE)?;
         let began = Instant::now();
         west.network.restart(BRIDGE)?;
-        // The west's rosters are an object too.
+        // The sender's roster chain arrives as one extra object.
         north.network.wait(MEMBER, "every object", DEADLINE, has(objects + 1))?;
         Ok(began.elapsed())
     })?;
-    let peak = |side: &Consortium<'_>| side.network.pid(BRIDGE).and_then(figures::peak_mib).context("no memory figure");
+    let peak = |side: &Consortium<'_>| {
+        side.network.pid(BRIDGE).and_then(figures::peak_mib).context("cannot read the hub's memory usage")
+    };
     let peak_mib = [peak(&west)?, peak(&north)?];
     let samples = samples.min(SAMPLES_MAX);
     let [publication_ms, withdrawal_ms] = story.step("Publish and withdraw objects one by one", || {

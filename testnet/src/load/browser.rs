@@ -35,7 +35,8 @@ impl Browser {
         let client = || Client::builder().use_preconfigured_tls(tls.clone()).no_proxy();
         let door = client().redirect(redirect::Policy::none()).build()?.post(format!("{origin}/signin/link"));
         let response = door.header(ORIGIN, origin).form(&[("code", code)]).send().await?;
-        let cookie = response.headers().get(SET_COOKIE).context("the link signs nobody in")?.to_str()?;
+        let cookie =
+            response.headers().get(SET_COOKIE).context("the sign-in link returned no session cookie")?.to_str()?;
         let cookie = cookie.split(';').next().unwrap_or_default().to_owned();
         let mut browser = Self { http: client().build()?, origin: origin.to_owned(), cookie, token: String::new() };
         let html = browser.open(get("/health")).await?;

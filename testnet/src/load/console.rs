@@ -27,20 +27,19 @@ const VALUES: usize = 100;
 /// Events that are withdrawn first, so that the list of withdrawals is not empty.
 const WITHDRAWN: usize = 10;
 
-/// What each may take, in milliseconds.
+/// Latency targets in milliseconds.
 pub(super) const PAGE_MS_MAX: f64 = 300.0;
 const WORD_MS_MAX: f64 = 50.0;
 const RELATED_MS_MAX: f64 = 200.0;
 const REPORT_MS_MAX: f64 = 10_000.0;
 
-/// The figures at one size.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Pages {
     pub(crate) events: usize,
     pub(crate) pages: Vec<Timing>,
     /// Requests to the HTTPS API.
     pub(crate) analysis: Vec<Timing>,
-    /// From adding the first person until the situation page has figures.
+    /// From adding the first person until the situation page has results.
     pub(crate) first_count_s: f64,
     /// Resident memory at the end.
     pub(crate) resident_mib: Option<u64>,
@@ -55,7 +54,7 @@ pub(crate) struct Timing {
     pub(crate) limit_ms: f64,
 }
 
-/// A name, the request from the round and the number of events held, and a text that the page must have.
+/// A page to measure: its name, a request builder (given round and event count), and text that it must contain.
 type Page = (&'static str, fn(usize, usize) -> Request, &'static str);
 
 const PAGES: &[Page] = &[
@@ -90,10 +89,10 @@ const LINKED: [(Page, &str); 4] = [
     (("technique", |round, _| find(format!("T15{}6", round % 10)), "Seen with"), "Everything about this technique"),
 ];
 
-/// The situation page has this once it has figures.
+/// Text that appears on the situation page once its statistics are ready.
 const COUNTED: &str = "Objects shared";
 
-/// A name, and the text of a search from the number of an event that has it.
+/// A search to measure: its name, and a function that builds a query matching a given event.
 type Search = (&'static str, fn(usize) -> String);
 
 const SEARCHES: [Search; 5] = [
@@ -124,7 +123,7 @@ pub(super) fn measure(
     })?;
     let began = Instant::now();
     accounts::add_staff(hub)?;
-    let browser = story.step("Sign in, and wait until the hub has counted", || runtime.block_on(sign_in(hub)))?;
+    let browser = story.step("Sign in and wait for the statistics", || runtime.block_on(sign_in(hub)))?;
     let first_count_s = began.elapsed().as_secs_f64();
     let client = Client::with(&hub, "analyst", "--kind person")?;
     let analysis = story.step("Search, relate and report", || runtime.block_on(analyse(&client, held)))?;
@@ -142,7 +141,7 @@ async fn sign_in(hub: Hub<'_>) -> Result<Browser> {
         browser.open(("/withdrawals".to_owned(), form)).await?;
     }
     while !browser.open(get("/")).await?.contains(COUNTED) {
-        ensure!(began.elapsed() < COUNT_DEADLINE, "the situation page gets no figures");
+        ensure!(began.elapsed() < COUNT_DEADLINE, "timed out waiting for the situation page's statistics");
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
     Ok(browser)
@@ -212,12 +211,12 @@ fn dry_run(round: usize, held: usize) -> Request {
     ("/release".to_owned(), vec![("text", events::event(held + round, VALUES, None))])
 }
 
-/// Another event in each round.
+/// Picks a different event in each round.
 fn any(round: usize, held: usize) -> usize {
     spread(round, held, 0, 1)
 }
 
-/// The `n`th of `count` events that are spread over all that are not withdrawn, and differ in each round.
+/// Picks the `n`th of `count` evenly spaced events, skipping withdrawn ones and varying by round.
 fn spread(round: usize, held: usize, n: usize, count: usize) -> usize {
     let live = held - WITHDRAWN;
     WITHDRAWN + ((round + 1) * 7_919 + count + n * (live / count)) % live

@@ -20,11 +20,11 @@ pub(crate) struct Constituents {
     pub(crate) accounts: usize,
     pub(crate) events: usize,
     pub(crate) import_s: f64,
-    /// Whom each batch concerns and who may read it, directly after a start.
+    /// Time to find the affected, authorised constituents for every batch, just after a start.
     pub(crate) match_s: f64,
     /// The same with the matcher built and the batches cached.
     pub(crate) again_s: f64,
-    /// What concerns one of them.
+    /// Time to list the matches of one constituent.
     pub(crate) one_ms: f64,
 }
 
@@ -52,7 +52,7 @@ pub(super) fn measure(network: &mut Network<'_>, (at, other): (usize, usize), ac
         batches.push((uuid, concerned));
     }
 
-    // Nothing that publishing left in memory may help.
+    // Restart to clear the caches.
     network.stop(at)?;
     network.restart(at)?;
     let hub = network.hub(at);

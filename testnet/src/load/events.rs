@@ -90,7 +90,6 @@ pub(super) fn value(number: usize) -> String {
     format!("{}.example.org", identity(number, 0).1)
 }
 
-/// The UUID of an event.
 pub(super) fn uuid(number: usize) -> String {
     identity(number, usize::MAX).0
 }

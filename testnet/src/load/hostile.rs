@@ -1,9 +1,9 @@
-//! Documents that are made to cost much before they are refused.
+//! Invalid documents designed to be expensive to reject.
 
-/// Octets of each, about.
+/// Approximate size of each document.
 const BYTES: usize = 8 << 20;
 
-/// What is wrong with each comes last, or is everywhere.
+/// The defect in each document is either at its end or repeated throughout.
 pub(super) fn documents() -> [String; 5] {
     let event = |field: String| {
         format!(r#"{{"Event":{{"info":"x","published":true,"Tag":[{{"name":"tlp:green"}}],{field}}}}}"#)

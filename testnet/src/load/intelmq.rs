@@ -18,9 +18,9 @@ const REQUESTS_AT_A_TIME: usize = 2;
 /// Events that are sent one by one, as IntelMQ's REST API output does.
 const SINGLE_EVENTS: usize = 500;
 const DEADLINE: Duration = Duration::from_secs(600);
-/// Python with IntelMQ.
+/// Environment variable that names a Python interpreter with IntelMQ.
 const PYTHON: &str = "CRESSET_INTELMQ";
-/// The least that each IntelMQ bot does with an event. Prints events a second.
+/// A script that does the minimum work of an IntelMQ bot, and prints events per second.
 const ONE_BOT: &str = "
 import sys, time
 from intelmq.lib.message import MessageFactory
@@ -33,7 +33,7 @@ for _ in range(2000):
 print(2000 / (time.monotonic() - began))
 ";
 
-/// Events a second.
+/// Events per second.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct IntelMq {
     pub(crate) events: usize,
@@ -41,15 +41,15 @@ pub(crate) struct IntelMq {
     pub(crate) acknowledged_per_s: f64,
     /// From the first request until the last batch is signed.
     pub(crate) published_per_s: f64,
-    /// The objects that they became.
+    /// Number of objects created from the events.
     pub(crate) objects: u64,
     pub(crate) collected_per_s: f64,
     pub(crate) single_per_s: f64,
-    /// IntelMQ reads and writes the same event, without its queues; `None` if it is not installed.
+    /// Baseline: IntelMQ parsing and serialising the event, without queues. `None` if it is not installed.
     pub(crate) peer_per_s: Option<f64>,
 }
 
-/// `events` is rounded up to whole batches of 10,000, so that none waits for more.
+/// Rounds `events` up to a multiple of 10,000, so that no partial batch is left waiting.
 pub(super) async fn measure(hub: &Hub<'_>, events: usize) -> Result<IntelMq> {
     let client = Client::with(hub, "intelmq.example", "--kind organisation --publishes")?;
     let events = events.next_multiple_of(10_000);

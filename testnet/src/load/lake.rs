@@ -22,7 +22,6 @@ const EVENTS_AT_A_TIME: usize = 200;
 /// Attributes that are fetched for comparison.
 const SEARCHED_MAX: usize = 20_000;
 
-/// The figures at one size.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Lake {
     pub(crate) observables: usize,
@@ -67,7 +66,7 @@ pub(super) fn measure(
             network.restart(hub)?;
             export(runtime, network, hub, &client, &tables, size * ATTRIBUTES)
         })?;
-        // After a start the log opens once a peer has confirmed its head.
+        // A restarted hub cannot sign until a peer has confirmed its log.
         network.restart(peer)?;
         network.wait_until_connected()?;
         let event: Value = serde_json::from_str(&events::event(end - 1, 0, None))?;
@@ -108,7 +107,6 @@ fn export(
     })
 }
 
-/// Seconds of the whole command.
 fn timed_export(network: &Network<'_>, hub: usize, tables: &Path, observables: usize) -> Result<f64> {
     let tables = tables.to_string_lossy();
     let began = Instant::now();

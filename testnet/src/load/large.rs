@@ -1,4 +1,4 @@
-//! One event with many attributes, submitted over HTTPS, beside parsing and writing the same JSON.
+//! Benchmarks submitting one large event over HTTPS against parsing and serialising its JSON.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use super::{events, percentile};
 use crate::misp::client::Client;
 
 const ROUNDS: usize = 3;
-/// Far above the numbers of the other parts' events.
+/// Chosen not to collide with the event numbers of other benchmarks.
 const FIRST_EVENT: usize = 10_000_000;
 
 /// Medians.

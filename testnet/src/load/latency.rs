@@ -15,10 +15,10 @@ use crate::network::Network;
 
 /// 40 objects a second.
 const INTERVAL: Duration = Duration::from_millis(25);
-/// The first objects grant the audience's key, which is made once a day.
+/// Objects left unmeasured, because the first ones also distribute the daily audience key.
 const WARM_UP: usize = 5;
 
-/// Milliseconds from the call on.
+/// Latencies measured from the start of the publish call.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Latency {
     /// Samples: one per object and other hub.
@@ -86,7 +86,7 @@ pub(crate) fn measure(runtime: &Runtime, network: &Network<'_>, publisher: usize
     })
 }
 
-/// In milliseconds.
+/// Returns a percentile in milliseconds.
 pub(crate) fn percentile(samples: &mut [Duration], percent: usize) -> Result<f64> {
     samples.sort();
     let at = samples.len() * percent / 100;

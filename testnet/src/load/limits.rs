@@ -1,4 +1,4 @@
-//! What one core of this machine can sign and verify: the rate of a system that signs every object by itself.
+//! Single-core signing and verification rates: the baseline for a system that signs each object separately.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -14,14 +14,13 @@ const WINDOW: Duration = Duration::from_millis(300);
 /// Bytes of an ordinary checkpoint.
 const MESSAGE: [u8; 120] = [7; 120];
 
-/// Pairs of P-384 and ML-DSA-65 operations a second.
+/// Pairs of P-384 and ML-DSA-65 operations per second.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Limits {
     pub(crate) signatures_per_s: f64,
     pub(crate) verifications_per_s: f64,
 }
 
-/// Measures both with keys in a folder of their own.
 pub(crate) fn measure(directory: &Path) -> Result<Limits> {
     let keys = FileKeyStore::open(directory.join("limit-keys"))?;
     let p384 = KeyName::new("p384")?;

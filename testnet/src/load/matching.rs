@@ -20,9 +20,9 @@ pub(super) const ASKED: usize = 1_024;
 const ASKER: usize = 0;
 /// The holder of the large offer.
 const LARGE: usize = 1;
-/// Values of one object, which is all that the other holders have.
+/// Values per object. The other holders have one object each.
 const PER_OBJECT: usize = 2_000;
-/// Asked values that each holder has.
+/// Number of queried values that each holder has.
 const MATCHES: usize = 50;
 const ROUNDS: usize = 5;
 const DEADLINE: Duration = Duration::from_secs(1_800);
@@ -32,7 +32,7 @@ pub(crate) struct Matching {
     pub(super) offered: usize,
     /// Processor time of a start with the offer, less that of a start without.
     pub(super) offer_cpu_s: f64,
-    /// The same for the peak of resident memory.
+    /// Additional peak memory caused by the offer.
     pub(super) offer_more_mib: u64,
     /// Median and maximum of the time that `cresset match ask` takes.
     pub(super) answered_ms: [f64; 2],
@@ -99,7 +99,7 @@ fn cost(hubs: &Consortium<'_>) -> Result<(f64, u64)> {
     hubs.network.pid(LARGE).and_then(of).context("cannot read the hub's processor time and memory")
 }
 
-/// Looks at the asker, so that looking costs the holders nothing.
+/// Polls the querying hub, so as not to add load to the holders.
 fn wait_for_offers(hubs: &mut Consortium<'_>, count: usize) -> Result<()> {
     hubs.network.wait(ASKER, "the offers", DEADLINE, |hub| {
         let list: Value = hub.ask(&["match", "list"])?;

@@ -1,6 +1,6 @@
 //! Benchmarks of real hubs: searches, throughput, disk space and latency.
 //!
-//! Every figure stands beside a peer or limit measured in the same run, because machines differ and are shared.
+//! Machines vary, so each result is shown next to a baseline measured in the same run.
 
 mod alerts;
 mod attachments;
@@ -53,19 +53,19 @@ const WRITES: [&[Part]; 3] =
 /// What to measure, and with how much load.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {
-    /// Parts, separated by commas; all if absent.
+    /// Benchmarks to run, separated by commas; all by default.
     #[arg(long, value_name = "PARTS", value_delimiter = ',')]
     only: Vec<Part>,
     /// Events that the hub holds for the second round of searches.
     #[arg(long, default_value_t = 1_000_000)]
     events: usize,
-    /// Events that it holds for the first round.
+    /// Events stored for the first round of searches.
     #[arg(long, default_value_t = 10_000)]
     baseline: usize,
-    /// Attributes of each of those events.
+    /// Attributes per event in the search benchmark.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     attributes: u16,
-    /// Urgent objects, published one by one; the part `withdrawal` withdraws as many, and `alerts` and `attachments` send as many alerts. `bridge` takes 20 at most.
+    /// Number of latency samples in `urgent`, `withdrawal`, `alerts`, `attachments` and `bridge` (which uses at most 20).
     #[arg(long, default_value_t = 200)]
     urgent: usize,
     /// Objects of the parts `transfer`, `bulk`, `words` and `alerts`.
@@ -86,7 +86,7 @@ pub(crate) struct Options {
     /// Observables of the first export to a lake; the second has ten times as many.
     #[arg(long, default_value_t = 200_000)]
     observables: usize,
-    /// Size of the attachment in MiB. Its part needs three times as much room.
+    /// Size of the attachment in MiB. Needs three times as much disk space.
     #[arg(long, default_value_t = 4_096, value_parser = clap::value_parser!(u64).range(1..65_536))]
     mib: u64,
     /// Objects that cross the bridge.
@@ -103,16 +103,16 @@ pub(crate) struct Options {
     constituents: u16,
 }
 
-/// A part that can run alone.
+/// A benchmark that can run on its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
-    /// Events of 1 kB until two other hubs have stored them, beside mosquitto; disk space.
+    /// Delivery of 1 kB events to two hubs, compared with mosquitto; disk usage.
     Transfer,
-    /// Urgent objects, one by one.
+    /// Latency of urgent objects.
     Urgent,
     /// Publishing a feed, and a hub that catches up after an outage.
     Bulk,
-    /// One large event, beside parsing and writing its JSON.
+    /// Publishing one large event, compared with parsing and writing its JSON.
     Large,
     /// MISP clients add, pull and search events, and send invalid ones.
     Misp,
@@ -120,21 +120,21 @@ enum Part {
     Intelmq,
     /// Searches at two sizes; memory and start time.
     Reads,
-    /// Publishing events with prose, beside the same bytes without a word to index.
+    /// Cost of the word index when publishing.
     Words,
-    /// Exports to a lake at two sizes, beside the MISP API; memory.
+    /// Data lake exports at two sizes, compared with the MISP API; memory usage.
     Lake,
     /// Withdrawals one by one, until ten hubs have stopped serving.
     Withdrawal,
     /// Alerts one by one, until the webhooks and consoles of nine other hubs have them; also during an import.
     Alerts,
-    /// An attachment of `--mib` is added, fetched and saved, beside `openssl dgst -sha256`; memory; alerts during a fetch.
+    /// Adding, fetching and saving an attachment, compared with `openssl dgst -sha256`; memory usage; alerts during a fetch.
     Attachments,
-    /// `--bridged` objects cross to another consortium, beside bulk publishing; memory; publications and withdrawals one by one.
+    /// Throughput, memory usage and latency of transfers to another consortium.
     Bridge,
     /// Private matching: an offer of `--offered` values, and 1,024 values against ten hubs.
     Matching,
-    /// Searches and bulk publishing on PostgreSQL, beside the embedded store. Needs --postgres.
+    /// Searches and bulk publishing on PostgreSQL, compared with the embedded store. Needs --postgres.
     Postgres,
     /// Searches by words, related objects, the report and every page of the console, at `--events`.
     Console,
@@ -179,7 +179,7 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
     let programs = Programs::locate()?;
     let topology = Topology::create(directory, 3, OFFICERS)?;
     let story = Story::new();
-    let runtime = Runtime::new().context("no threads for the clients")?;
+    let runtime = Runtime::new().context("cannot start the async runtime")?;
     let limits = story.step("Measure this machine's limits", || limits::measure(directory))?;
     let mut figures = Figures {
         latency: None,
@@ -299,9 +299,9 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
         }
         Ok(())
     };
-    // The parts before one that failed are still worth their table.
+    // Print the completed results even if a benchmark fails.
     let outcome = measure();
-    println!("\nFigures");
+    println!("\nResults");
     story.table(&table::rows(&figures));
     outcome.map(|()| figures)
 }
@@ -340,7 +340,7 @@ fn writes(
         figures.throughput = Some(story.step(&title, measure)?);
     }
     if options.wants(Part::Large) {
-        // In a consortium the recipients have processors of their own.
+        // Stop the recipients, which in production would not share the publisher's CPUs.
         [AWAY, READER].into_iter().try_for_each(|hub| network.stop(hub))?;
         let client = Client::with(&network.hub(PUBLISHER), "large.example", "--kind organisation --publishes")?;
         let title = format!("Submit events of {} attributes", options.large);

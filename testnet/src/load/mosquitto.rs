@@ -1,5 +1,5 @@
-//! The peer of the transfer benchmark: mosquitto passes the same messages to two subscribers, over TLS with QoS 1 on loopback.
-//! It does not sign, decide or store.
+//! Baseline for the transfer benchmark: mosquitto delivers the same messages to two subscribers over TLS with QoS 1 on loopback,
+//! without signing, policy or storage.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -19,7 +19,7 @@ const SUBSCRIBERS: usize = 2;
 const DEADLINE: Duration = Duration::from_secs(120);
 const TOPIC: &str = "events";
 
-/// Messages a second from one publisher until both subscribers have them all. `None` if mosquitto is not installed.
+/// Messages per second from one publisher until both subscribers have them all. `None` if mosquitto is not installed.
 pub(super) fn measure(directory: &Path, messages: &[String]) -> Result<Option<f64>> {
     let [Some(broker), Some(publisher), Some(subscriber)] = ["mosquitto", "mosquitto_pub", "mosquitto_sub"].map(find)
     else {

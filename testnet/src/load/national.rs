@@ -1,4 +1,4 @@
-//! The national side under load: a MISP client hands in events at one hub, and another client pulls and searches them at the next.
+//! Benchmarks the MISP API: one client submits events to a hub, and another pulls and searches them at a second hub.
 
 use std::time::{Duration, Instant};
 
@@ -19,7 +19,7 @@ use crate::network::Network;
 
 /// Attributes of an ordinary event.
 const ATTRIBUTES: usize = 50;
-/// How events are handed in. A call ends with a signature, and the log makes 50 a second: a single small event after the other cannot go faster.
+/// Each call waits for a signature and the log signs 50 times a second, which caps sequential submissions.
 const WAYS_IN: [WayIn; 3] = [
     WayIn { events: 300, attributes: ATTRIBUTES, at_a_time: 3 },
     WayIn { events: 100, attributes: ATTRIBUTES, at_a_time: 1 },
@@ -27,34 +27,31 @@ const WAYS_IN: [WayIn; 3] = [
 ];
 const ARRIVAL_DEADLINE: Duration = Duration::from_secs(600);
 
-/// One way to hand in events.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct WayIn {
     events: usize,
-    /// Of each event.
+    /// Attributes per event.
     pub(crate) attributes: usize,
-    /// Calls under way.
+    /// Concurrent requests.
     pub(crate) at_a_time: usize,
 }
 
-/// What MISP's clients get out of a hub.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct National {
-    /// Attributes a second in events that are handed in, signed and answered.
+    /// Attributes submitted and acknowledged per second.
     pub(crate) added_per_s: Vec<(WayIn, f64)>,
     /// Events pulled, each by a call of its own.
     pub(crate) pulled: usize,
-    /// How long that took, in seconds.
     pub(crate) pull_s: f64,
-    /// Attributes a second in the answer to a search for all of them.
+    /// Attributes per second in the response to a search for all of them.
     pub(crate) searched_per_s: f64,
-    /// Attributes a second that one core parses and writes of the same answer.
+    /// Baseline: attributes per second when one core parses and serialises the search response.
     pub(crate) json_per_s: f64,
-    /// What the same costs in time, in milliseconds for a MiB.
+    /// The JSON baseline in milliseconds per MiB.
     pub(crate) json_ms_per_mib: f64,
-    /// The slowest refusal of a hostile document, likewise.
+    /// Slowest rejection of a hostile document.
     pub(crate) refused_ms_per_mib: f64,
-    /// An event of many attributes until it is signed and answered, likewise.
+    /// Time until a large event is signed and acknowledged.
     pub(crate) large_ms_per_mib: f64,
 }
 
@@ -69,7 +66,7 @@ pub(super) fn measure(
     let before = network.hub(reader).status()?.objects as usize;
     runtime.block_on(async {
         here.push(event("national warm-up", 1).to_string()).await?;
-        // In a consortium the recipients have processors of their own.
+        // Stop the recipients, which in production would not share the publisher's CPUs.
         let others: Vec<usize> = network.running().into_iter().filter(|hub| *hub != writer).collect();
         others.iter().try_for_each(|hub| network.stop(*hub))?;
         let large = event("large", amount.large).to_string();
@@ -126,7 +123,7 @@ fn ms_per_mib(seconds: f64, bytes: usize) -> f64 {
     seconds * 1e3 / (bytes as f64 / f64::from(1 << 20))
 }
 
-/// Hands in events as PyMISP does; gives attributes a second.
+/// Submits events as PyMISP does. Returns attributes per second.
 async fn add_all(client: &Client, way: WayIn) -> Result<f64> {
     let name = |n| format!("{n} of {}", way.events);
     let documents: Vec<String> = (0..way.events).map(|n| event(&name(n), way.attributes).to_string()).collect();
@@ -136,7 +133,7 @@ async fn add_all(client: &Client, way: WayIn) -> Result<f64> {
     Ok((way.events * way.attributes) as f64 / began.elapsed().as_secs_f64())
 }
 
-/// What a MISP server does that has none of the events; gives how many there were.
+/// Pulls every event, as an empty MISP server would. Returns their number.
 async fn pull_all(client: &Client) -> Result<usize> {
     client.get("servers/getVersion").await?;
     let asked = json!({ "minimal": 1, "published": 1 }).to_string();
@@ -147,7 +144,7 @@ async fn pull_all(client: &Client) -> Result<usize> {
     Ok(lines.len())
 }
 
-/// Milliseconds for each MiB of a document that is made to cost much.
+/// The longest time taken to reject a hostile document, in milliseconds per MiB.
 async fn slowest_refusal(client: &Client) -> Result<f64> {
     let mut slowest = 0.0_f64;
     for document in hostile::documents() {

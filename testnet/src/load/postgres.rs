@@ -1,4 +1,4 @@
-//! A hub on PostgreSQL beside an embedded one: the same searches, then the same bulk publish.
+//! Compares searches and bulk publishing on PostgreSQL and on the embedded store.
 
 use std::path::Path;
 
@@ -12,7 +12,6 @@ use crate::process::Programs;
 use crate::story::Story;
 use crate::topology::Topology;
 
-/// The figures of both back ends.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Comparison {
     pub(crate) embedded: Backend,
@@ -21,9 +20,9 @@ pub(crate) struct Comparison {
 
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Backend {
-    /// At the larger size.
+    /// Search results for the larger data set.
     pub(crate) reads: Option<Reads>,
-    /// Into the store of that size, while the only peer is stopped.
+    /// Publish rate into the larger data set, with the peer stopped.
     pub(crate) published_per_s: f64,
 }
 
@@ -40,7 +39,7 @@ pub(super) fn measure(
         let mut network = start(story, programs, &topology)?;
         let load = ([options.baseline, options.events], usize::from(options.attributes));
         let reads = reads::measure(story, runtime, &mut network, (PUBLISHER, AWAY), load)?.pop();
-        // After a start the log opens once a peer has confirmed its head.
+        // A restarted hub cannot sign until a peer has confirmed its log.
         network.restart(AWAY)?;
         network.wait_until_connected()?;
         network.stop(AWAY)?;

@@ -19,11 +19,10 @@ const ROUNDS: usize = 21;
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(3);
 const LIMIT: usize = 100;
 const VALUES: usize = 1_000;
-/// Events with [`RARE_TAG`] in each size's share, evenly spread: a scan cannot find [`LIMIT`] of them early.
+/// Events tagged [`RARE_TAG`] in each fill. They are evenly spread, so that a scan cannot find [`LIMIT`] of them early.
 const TAGGED: usize = 200;
 const RARE_TAG: &str = "campaign:rare";
 
-/// The figures at one size.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Reads {
     pub(crate) events: usize,
@@ -39,7 +38,7 @@ pub(crate) struct Reads {
 }
 
 impl Reads {
-    /// Each search with many results, and the search for one value.
+    /// Pairs each multi-result search with the single-value search.
     pub(super) fn beside_one_value(&self) -> impl Iterator<Item = (&Timing, &Timing)> {
         let long = self.searches.iter().zip(&SEARCHES).filter(|(_, search)| search.results > 1);
         long.filter_map(|(timing, _)| Some((timing, self.searches.first()?)))
@@ -54,13 +53,12 @@ pub(crate) struct Timing {
     pub(crate) first_ms: f64,
 }
 
-/// A kind of request.
 struct Search {
     name: &'static str,
     target: &'static str,
-    /// The request, from the round and the number of events held.
+    /// Builds the request body from the round and the number of stored events.
     body: fn(usize, usize) -> Value,
-    /// Results that it must have.
+    /// Expected number of results.
     results: usize,
 }
 
@@ -111,7 +109,7 @@ pub(super) fn measure(
     let mut measured = Vec::new();
     for size in sizes {
         if held > 0 {
-            // After a start the log opens once a peer has confirmed its head.
+            // A restarted hub cannot sign until a peer has confirmed its log.
             network.restart(peer)?;
             network.wait_until_connected()?;
         }

@@ -1,4 +1,4 @@
-//! The table of a run: each figure beside its peer or limit.
+//! The results table, which shows each measurement with its baseline or target.
 
 use super::Figures;
 use super::alerts::{self, Alerts, Phase};
@@ -22,16 +22,16 @@ use super::withdrawal::{self, Withdrawal};
 
 type Row = Vec<String>;
 
-/// What an alert may take during an import, at p99.
+/// Target p99 latency of an alert during an import.
 const ALERT_MS_MAX: f64 = 500.0;
-/// What an attachment may add to the memory of a hub.
+/// Maximum extra memory for an attachment.
 const ATTACHMENT_MIB_MAX: f64 = 64.0;
-/// What matching 100,000 events against 50,000 constituents may take.
+/// Target time for matching 100,000 events against 50,000 constituents.
 const MATCH_S_MAX: f64 = 5.0;
-/// What a publication or withdrawal may take across a bridge, and the memory of each bridge.
+/// Targets for latency across a bridge, and for each bridge's memory.
 const CROSSING_MS_MAX: f64 = 15_000.0;
 const BRIDGE_MIB_MAX: f64 = 256.0;
-/// What an offer of a million values may take, and a full query against ten hubs.
+/// Targets for an offer of a million values, and for a full query against ten hubs.
 const OFFER_CPU_S_MAX: f64 = 120.0;
 const OFFER_MIB_MAX: f64 = 128.0;
 const QUERY_MS_MAX: f64 = 5_000.0;
@@ -63,7 +63,7 @@ pub(super) fn rows(figures: &Figures) -> Vec<Row> {
     rows
 }
 
-/// A figure beside another one in the same unit.
+/// A row that compares a measurement with a baseline in the same unit.
 fn beside(what: &str, figure: f64, unit: &str, other: f64, other_is: &str) -> Row {
     let ratio = format!("{:.2}", figure / other);
     vec![what.to_owned(), amount(figure, unit), ratio, format!("{} {other_is}", amount(other, unit))]
@@ -101,7 +101,7 @@ fn attachment(measured: &Attachments) -> [Row; 7] {
     ]
 }
 
-/// The maximum of some times beside its limit.
+/// A row that compares the slowest sample with its limit.
 fn slowest(what: &str, [median, most]: [f64; 2], limit: f64) -> Row {
     beside(what, most, " ms", limit, &format!("at most; median {}", amount(median, " ms")))
 }

@@ -19,10 +19,9 @@ const PER_DOCUMENT: usize = 10_000;
 /// How long catching up may take.
 const DEADLINE: Duration = Duration::from_secs(300);
 
-/// Objects a second.
+/// Objects per second.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Throughput {
-    /// Objects published.
     pub(crate) objects: usize,
     /// Parsed, decided, encrypted, logged and signed at the publisher.
     pub(crate) published_per_s: f64,
@@ -44,7 +43,7 @@ pub(crate) fn measure(
     let published = publish(runtime, network, publisher, count)?;
     network.restart(away)?;
     let site = network.hub(away).site;
-    // The session is up when the first object comes; what precedes it is the start, not the rate.
+    // Start timing at the first object, to exclude start-up and connection time.
     let received = || figures::objects_received(site);
     let (first, began) = eventually("the first objects", DEADLINE, || {
         Ok(received()?.filter(|received| *received > 0).map(|received| (received, Instant::now())))

@@ -1,4 +1,4 @@
-//! Events of 1 kB from one hub until two others have stored them, beside mosquitto; and the disk space that they take.
+//! Benchmarks delivery of 1 kB events to two hubs against mosquitto, and measures their disk usage.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ const COUNTERS: [&str; 4] = [
 ];
 const ENVELOPE_BYTES: &str = "cresset_store_envelope_bytes";
 
-/// Pairs hold the figure of the publisher, then that of a recipient.
+/// Each pair is `[publisher, recipient]`.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Transfer {
     pub(crate) events: usize,

@@ -1,4 +1,4 @@
-//! What the word index costs: publishing events with prose, beside the same bytes without a word.
+//! Measures the cost of the word index, by publishing equally large events with and without indexable words.
 
 use std::time::{Duration, Instant};
 
@@ -23,7 +23,7 @@ pub(super) async fn measure(site: &HubSite, count: usize) -> Result<WordIndex> {
     let each = count.div_ceil(TURNS);
     let mut times = [Duration::ZERO; 2];
     for turn in 0..2 * TURNS {
-        // With, without, without, with: neither kind is always the later one.
+        // ABBA order, so that neither kind always runs later.
         let has_words = matches!(turn % 4, 0 | 3);
         let first = turn * each;
         let began = Instant::now();

@@ -1,4 +1,4 @@
-//! What a MISP server answers to other servers.
+//! HTTP routes of the mock MISP server.
 
 use std::sync::{Arc, PoisonError};
 
@@ -87,7 +87,7 @@ async fn organisations(State(misp): State<Arc<Misp>>) -> Json<Value> {
 async fn index(State(misp): State<Arc<Misp>>, headers: HeaderMap) -> Response {
     let shelf = misp.shelf();
     let line = |event: &Value| {
-        // A time in real servers. That it changes with each sighting is what counts.
+        // Real servers send a timestamp. A count works too, since it only has to change with each sighting.
         let sighted = shelf.sightings(event["uuid"].as_str().unwrap_or_default()).count();
         json!({
             "id": "1", "timestamp": saved(event).to_string(), "sighting_timestamp": sighted.to_string(), "published": true,
@@ -153,7 +153,7 @@ async fn sightings(State(misp): State<Arc<Misp>>, Json(asked): Json<Value>) -> J
     Json(json!({ "response": found.collect::<Vec<_>>() }))
 }
 
-/// Those of the offered ones that are here.
+/// Returns the offered sightings that this server already has.
 async fn known_sightings(
     State(misp): State<Arc<Misp>>,
     Path(event): Path<String>,
@@ -179,7 +179,7 @@ async fn add_sightings(
 
 fn save(misp: &Misp, event: Value) -> Response {
     if ![json!(true), json!(1), json!("1")].contains(&event["locked"]) {
-        // A real server takes it, and never the next version.
+        // A real server would accept an unlocked event, but then reject every update to it.
         return refuse(StatusCode::BAD_REQUEST, "Event is not locked.");
     }
     let metadata =

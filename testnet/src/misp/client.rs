@@ -1,4 +1,4 @@
-//! A client of a hub's national side, with the calls that MISP servers make.
+//! A client of a hub's MISP API that makes the same calls as a MISP server.
 
 use std::time::{Duration, Instant};
 
@@ -60,7 +60,6 @@ impl Client {
         granted(target, self.request(Method::POST, target).body(body)).await
     }
 
-    /// Hands in a new event.
     pub(crate) async fn push(&self, event: String) -> Result<Vec<u8>> {
         self.post("events/add/metadata:1", event).await
     }
@@ -70,7 +69,7 @@ impl Client {
         let target = format!("events/view/{uuid}/{PULLED}");
         let began = Instant::now();
         loop {
-            // The hub itself takes a moment to say that there is none.
+            // No sleep is needed: the hub waits briefly before it returns 404.
             let answer = self.request(Method::GET, &target).send().await?;
             if answer.status() != StatusCode::NOT_FOUND {
                 return Ok(answer.error_for_status()?.bytes().await?.into());

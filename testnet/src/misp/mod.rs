@@ -1,8 +1,6 @@
-//! A MISP server in memory, as far as other servers notice: it answers the calls that a real MISP 2.5 answered when it was recorded, and
-//! synchronises with its neighbours by itself, as a real one does.
+//! An in-memory mock of a MISP server, based on recorded MISP 2.5 traffic. It synchronises with its neighbours like a real one.
 //!
-//! It knows nothing of markings, and forgets everything at its end. What it does with distribution, owners and versions is what matters:
-//! rings of servers come to rest, or do not, by that.
+//! It ignores markings, but models distribution, ownership and versions, which decide whether a ring of servers stops looping.
 
 mod answers;
 pub(crate) mod client;
@@ -30,7 +28,7 @@ use crate::topology::HubSite;
 use shelf::Shelf;
 
 const BODY_BYTES_MAX: usize = 128 << 20;
-/// Who calls with which key.
+/// Names of the callers, each of which has an API key.
 const HUB: &str = "hub";
 const NEIGHBOUR: &str = "neighbour";
 
@@ -40,13 +38,11 @@ pub(crate) struct Servers {
     runtime: Runtime,
 }
 
-/// One server.
 pub(crate) struct Misp {
-    /// Its address.
     pub(crate) url: String,
     /// Its certificate, for clients that pin it.
     pub(crate) certificate_file: PathBuf,
-    /// The hub's key to it.
+    /// File with the API key that the hub uses.
     pub(crate) key_file: PathBuf,
     certificate: CertificateDer<'static>,
     keys: BTreeMap<String, &'static str>,
@@ -129,7 +125,7 @@ impl Misp {
 
     /// An analyst saves and publishes an event.
     pub(crate) fn publish(&self, event: Value) -> Result<()> {
-        self.shelf().save_own(event).context("that is no event")
+        self.shelf().save_own(event).context("invalid event")
     }
 
     /// A sensor of the organisation sees an attribute of an event.
@@ -138,17 +134,14 @@ impl Misp {
         Ok(())
     }
 
-    /// What was seen of an event.
     pub(crate) fn sightings(&self, event: &str) -> Vec<Value> {
         self.shelf().sightings(event).cloned().collect()
     }
 
-    /// The event of a UUID, as it stands there.
     pub(crate) fn event(&self, uuid: &str) -> Option<Value> {
         self.shelf().get(uuid).cloned()
     }
 
-    /// How many events it has.
     pub(crate) fn len(&self) -> usize {
         self.shelf().events().count()
     }

@@ -13,15 +13,14 @@ use serde_json::{Value, json};
 use super::client::{Client as HubClient, PULLED};
 use super::{Misp, NEIGHBOUR};
 
-/// Pause between two rounds: real servers take minutes.
+/// Pause between synchronisation rounds. Real servers wait for minutes.
 const ROUND: Duration = Duration::from_millis(500);
 
-/// The other server.
 pub(super) struct Remote {
     url: String,
     key: String,
     http: Client,
-    /// A hub decides itself what an account gets; the simulator serves everything to everybody.
+    /// A hub filters by account, whereas the mock serves everything to everyone.
     is_hub: bool,
 }
 
@@ -118,7 +117,7 @@ async fn takes_reports(remote: &Remote) -> Result<bool> {
     Ok(answer.status().is_success() && answer.json::<Value>().await?["description"].is_string())
 }
 
-/// Leaves out what is for the organisation of the server that has it.
+/// Removes elements restricted to the server's own organisation.
 fn for_other_organisations(mut element: Value) -> Option<Value> {
     for members in element.as_object_mut()?.values_mut().filter_map(Value::as_array_mut) {
         *members = std::mem::take(members).into_iter().filter_map(for_other_organisations).collect();

@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 
 use crate::fixture::uuid_of;
 
-/// All events, by UUID, and what was seen of them.
+/// The events and sightings of a mock MISP server.
 pub(super) struct Shelf {
     organisation: Value,
     events: BTreeMap<String, Value>,
-    /// By their own UUIDs, each with the event that it is about.
+    /// Keyed by sighting UUID.
     sightings: BTreeMap<String, Value>,
 }
 
@@ -21,7 +21,6 @@ impl Shelf {
         Self { organisation, events: BTreeMap::new(), sightings: BTreeMap::new() }
     }
 
-    /// The organisation that is at home here.
     pub(super) fn organisation(&self) -> &Value {
         &self.organisation
     }
@@ -43,7 +42,7 @@ impl Shelf {
         self.put(event)
     }
 
-    /// Saves what another server brings.
+    /// Saves an event received from another server.
     pub(super) fn save_foreign(&mut self, mut event: Value) -> Result<(), &'static str> {
         let uuid = event["uuid"].as_str().unwrap_or_default().to_owned();
         event["locked"] = json!(true);
@@ -65,7 +64,6 @@ impl Shelf {
         is_foreign && self.events.remove(uuid).is_some()
     }
 
-    /// What was seen of an event.
     pub(super) fn sightings(&self, event: &str) -> impl Iterator<Item = &Value> {
         self.sightings.values().filter(move |sighting| sighting["event_uuid"] == event)
     }
@@ -85,7 +83,7 @@ impl Shelf {
         is_new
     }
 
-    /// Something that somebody of the own organisation saw.
+    /// Adds a sighting by the local organisation.
     pub(super) fn see_own(&mut self, event: &str, mut sighting: Value) -> bool {
         sighting["Organisation"] = self.organisation.clone();
         self.see(event, sighting)
@@ -104,7 +102,7 @@ impl Shelf {
     }
 }
 
-/// Servers change only what came from servers, and only forwards.
+/// Synchronisation may replace only a locked (received) event, and only with a newer version.
 fn may_replace(known: &Value, version: u64) -> bool {
     known["locked"] == json!(true) && saved(known) < version
 }

@@ -1,4 +1,4 @@
-//! The alerts of the invented month: most are over, and the last ones wait for the duty officer.
+//! Alerts for the demo month. Most are cleared; the latest await the duty officer.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ const LAST_DAY: u64 = super::DAYS;
 
 struct Planned {
     day: u64,
-    /// The sender's place among the hubs.
+    /// Index of the sending hub.
     hub: usize,
     title: &'static str,
     description: &'static str,
@@ -68,7 +68,7 @@ impl History {
         for (number, planned) in PLAN.iter().enumerate().filter(|(_, planned)| planned.day == day) {
             let related = if number + 1 == PLAN.len() { related } else { &[] };
             let id = send(&network.hub(planned.hub % hubs), planned, related)?;
-            // The first hub is the one that people look at.
+            // Leave the last day's alerts unacknowledged at the first hub, whose console the demo shows.
             for n in (usize::from(day == LAST_DAY)..hubs).filter(|n| *n != planned.hub % hubs) {
                 network.wait(n, "an alert to arrive", ARRIVAL_DEADLINE, |hub| {
                     hub.run(&["alert", "ack", &id], &[0]).map(Some)
@@ -90,9 +90,9 @@ impl History {
     }
 }
 
-/// The recording behind a sensor's report, which was the last one that the hub sent.
+/// Attaches a recording to the sensor alert that the hub has just sent.
 fn attach_recording(hub: &Hub<'_>, to: &str, alert: &str) -> Result<()> {
-    // With fewer than three hubs, the sender may be the one that people look at.
+    // With fewer than three hubs, sender and recipient may be the same.
     if hub.site.country == to {
         return Ok(());
     }

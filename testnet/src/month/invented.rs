@@ -65,10 +65,9 @@ static CAMPAIGNS: [Campaign; 7] = campaigns! {
 /// The campaign that peaks on the last day.
 pub(super) static LATEST_CAMPAIGN: &Campaign = &CAMPAIGNS[6];
 
-/// What one hub writes on one day.
+/// Generates one hub's documents for one day.
 pub(super) struct Author<'a> {
     pub(super) random: &'a mut SeededRandom,
-    /// The name of its country.
     pub(super) country: &'a str,
     pub(super) day: u64,
     /// POSIX seconds.
@@ -82,7 +81,7 @@ impl Author<'_> {
         self.event_about(campaign, self.country, tlp)
     }
 
-    /// The same about a given campaign, from an organisation in a given country.
+    /// A MISP event about `campaign`, from an organisation in `country`.
     pub(super) fn event_about(&mut self, campaign: &Campaign, country: &str, tlp: &str) -> Value {
         let mut tags = vec![format!("tlp:{tlp}"), "PAP:GREEN".to_owned()];
         tags.push(format!("misp-galaxy:threat-actor=\"{}\"", campaign.actor));
@@ -193,7 +192,7 @@ impl Author<'_> {
         )
     }
 
-    /// Of three at random, the one that is closest to its peak.
+    /// Draws three campaigns, and picks the one closest to its peak.
     fn campaign(&mut self) -> &'static Campaign {
         let [first, others @ ..] = [(); 3].map(|()| self.random.pick(&CAMPAIGNS));
         let distance = |campaign: &Campaign| campaign.peak.abs_diff(self.day);

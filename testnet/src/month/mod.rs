@@ -1,6 +1,6 @@
 //! `cresset-testnet up --month`: a month of invented traffic, for looking at the console.
 //!
-//! The consortium is founded a month ago and its clock is moved forward day by day, so every hub stores what it would have stored.
+//! The clock starts a month in the past and advances day by day, so that hubs store a realistic history.
 
 mod alerts;
 mod incident;
@@ -21,7 +21,7 @@ use crate::sim::random::SeededRandom;
 const DAYS: u64 = 30;
 const DAY_S: i64 = 86_400;
 const SEED: u64 = 2_025_038;
-/// Events that the first, second and third hub write on a working day at most; further hubs take turns.
+/// Maximum events per working day for the first three hubs. The pattern repeats for further hubs.
 const EVENTS_A_DAY: [u64; 3] = [6, 3, 5];
 
 /// A clock for all programs, at the start of the month.
@@ -31,7 +31,7 @@ pub(crate) fn clock(root: &Path) -> Result<ShiftedClock> {
     Ok(clock)
 }
 
-/// Lets the month pass; afterwards the clock is on time.
+/// Generates the month's traffic, ending at the present time.
 pub(crate) fn pass(network: &mut Network<'_>, clock: &ShiftedClock, group: &str) -> Result<()> {
     let runtime = tokio::runtime::Runtime::new()?;
     let hubs: Vec<Hub<'_>> = network.hubs().collect();
@@ -89,7 +89,7 @@ fn work(hub: &Hub<'_>, n: usize, author: &mut Author<'_>, group: &str) -> Result
     Ok(())
 }
 
-/// What a hub has on any morning: duty contacts, a backup, and a unit that waits for a label.
+/// Adds duty contacts, a backup, and a unit held for review.
 fn leave_work(hub: &Hub<'_>, author: &mut Author<'_>) -> Result<()> {
     let mut event = author.event("green");
     event["Event"]["Attribute"][0]["Tag"] = json!([{ "name": "tlp:unclear" }]);

@@ -1,4 +1,4 @@
-//! Gives the hub that is frozen a partner consortium, so that the archive has imports, a ledger and transfer files.
+//! Adds a partner consortium before the freeze, so that the archive has imports, a ledger and transfer files.
 
 use std::path::Path;
 
@@ -16,7 +16,7 @@ const PARTNER_KEY: &str = "inputs/north.key";
 /// Transfer files that the release wrote, and that a later one imports.
 const UNDELIVERED: &str = "undelivered";
 
-/// Makes the first hubs of both consortia bridges to each other. The western one still has to read its connectors.
+/// Makes the first hub of each consortium a bridge to the other. The hub in `west` must then reload its connectors.
 pub(super) fn connect(west: &mut Consortium<'_>, north: &mut Consortium<'_>, root: &Path) -> Result<()> {
     let mut options = west.partner((north.name, &north.id), MEMBER, "green")?;
     options.extend(["--roles=AT=bridge,matching", "--roles=LU=matching"].map(str::to_owned));
@@ -35,7 +35,7 @@ pub(super) fn connect(west: &mut Consortium<'_>, north: &mut Consortium<'_>, roo
     north.reconfigure(MEMBER)
 }
 
-/// Lets the partner send one more event after the frozen hub has stopped, and sets its files aside. Gives the event's UUID.
+/// Lets the partner send one more event after the frozen hub has stopped, and sets its files aside. Returns the event's UUID.
 pub(super) fn leave_undelivered(north: &mut Consortium<'_>, root: &Path) -> Result<String> {
     let sent = consortium::outgoing(north.hub(MEMBER), "west")?["sent"].take();
     let (uuid, event) = fixture::write_small(&root.join("inputs"), UNDELIVERED)?;

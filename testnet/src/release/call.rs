@@ -12,12 +12,12 @@ use super::workspace::Workspace;
 use super::{facts, lake};
 use crate::process::{output, run as run_program};
 
-/// Begins a call whose answer depends on work that the hub does in the background.
+/// Prefix for calls whose response depends on background work.
 pub(super) const EVENTUALLY: &str = "eventually ";
 /// How long such a call is repeated.
 pub(super) const DEADLINE: Duration = Duration::from_secs(90);
 
-/// Carries out one call, and gives the facts of its answer.
+/// Runs one call, and returns the facts extracted from its response.
 pub(super) fn run(workspace: &mut Workspace, line: &str) -> Result<Facts> {
     let line = line.trim_start_matches(EVENTUALLY);
     let substitute = |line: String, (name, value): (&String, &String)| line.replace(&format!("{{{name}}}"), value);
@@ -57,7 +57,7 @@ pub(super) fn run(workspace: &mut Workspace, line: &str) -> Result<Facts> {
             Ok(facts::of_metrics(&response.body))
         }
         ["route", path] => {
-            // No route takes this method, so nothing is carried out, and the refusal lists those that it takes.
+            // No route accepts TRACE, so it has no effect and the response lists the allowed methods.
             let response = exchange(UnixStream::connect(workspace.site.socket())?, &format!("TRACE {path}"), "", "")?;
             let allowed = response.header("allow").unwrap_or_default();
             Ok(allowed.split_terminator(',').map(|method| format!("allows {method}")).collect())
@@ -86,7 +86,7 @@ pub(super) fn run(workspace: &mut Workspace, line: &str) -> Result<Facts> {
             }
             let ended = output(&mut command)?;
             if !ended.status.success() {
-                // Some calls are meant to fail; for the others this is the explanation.
+                // Some calls are expected to fail. Print the error in case this one is not.
                 eprint!("{call}: {}\n{}", ended.status, String::from_utf8_lossy(&ended.stderr));
             }
             let mut facts = facts::of_json_text(&ended.stdout, &pinned);

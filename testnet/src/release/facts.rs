@@ -1,4 +1,4 @@
-//! Turns answers into facts: lines that stay true while an interface only grows.
+//! Reduces responses to facts: one-line statements that remain true across backward-compatible changes.
 
 use serde_json::{Value, json};
 
@@ -12,7 +12,7 @@ pub(super) fn of_json(value: &Value, pinned: &[&str]) -> Facts {
     facts
 }
 
-/// The same for a text; nothing if it is not JSON.
+/// Like [`of_json`] for unparsed text. Empty if the text is not JSON.
 pub(super) fn of_json_text(text: &[u8], pinned: &[&str]) -> Facts {
     serde_json::from_slice(text).map(|value| of_json(&value, pinned)).unwrap_or_default()
 }

@@ -34,7 +34,7 @@ const DEADLINE: Duration = Duration::from_secs(120);
 const BACKUP: &str = "/var/tmp/cresset-backup";
 /// The hub in PostgreSQL, as `pg_dump` writes it.
 const DUMP: &str = "postgres.dump";
-/// Makes Luxembourg's copies of the samples other objects, with other values.
+/// Replacements that give Luxembourg's copies of the samples distinct ids and values.
 const SAMPLE_CHANGES: [(&str, &str); 4] =
     [(".example", ".lu.example"), ("5f1c7a20", "5f1c7a21"), ("7c2f6a54", "7c2f6a55"), ("2026-0042", "2026-0043")];
 /// Accounts at Austria's hub, with the options of `cresset account add`.
@@ -52,11 +52,11 @@ const ACCOUNTS: [(&str, &str); 8] = [
 const LEFT_OUT: [&str; 7] =
     ["hub.log", "LOG", "testnet.json", "cresset.toml", "token.conf", "ceremony-tokens.conf", "pin"];
 
-/// Writes the archive into the release's folder. `root` is the directory for the network.
+/// Writes the archive into the release's directory. `root` is the directory for the network.
 pub(super) fn archive(programs: &Programs, recipe: &Path, release: &Path, root: &Path) -> Result<()> {
     let topology = Topology::create(root, 3, OFFICERS)?;
     let scratch = root.parent().context("the network's directory has no parent")?;
-    // The story begins one slot ago and ends in the present, where the time-stamp authority is.
+    // Start one slot in the past, so that the run ends at the time-stamp authority's real time.
     let clock = ShiftedClock::create(scratch)?.for_all_programs();
     clock.set_to(clock.now()? - SLOT_SECONDS)?;
     let mut programs = programs.clone();
@@ -112,7 +112,7 @@ pub(super) fn archive(programs: &Programs, recipe: &Path, release: &Path, root: 
     ensure!(!Path::new(BACKUP).exists(), "`{BACKUP}` exists: remove it");
     network.hub(AUSTRIA).backup(Path::new(BACKUP))?;
     run(Command::new("mv").arg(BACKUP).arg(root.join("backup")), &[0])?;
-    // What follows the backup stays in the database's write-ahead log.
+    // Writes after the backup stay in the database's write-ahead log.
     network.hub(AUSTRIA).publish(&fixture::write_small(&inputs, "after-backup")?.1, &[])?;
     network.stop_all()?;
     workspace.frozen.variables.insert("undelivered".to_owned(), bridge::leave_undelivered(&mut north, root)?);
@@ -184,7 +184,7 @@ fn publish(network: &mut Network<'_>, inputs: &Path, group: &str) -> Result<()> 
     network.wait(AUSTRIA, "the TLP:RED value", DEADLINE, |hub| Ok((hub.search(&red)? > 0).then_some(())))
 }
 
-/// Adds the accounts and lets them write; gives their keys and ids by name.
+/// Creates the accounts and submits data through them. Returns their keys and ids by name.
 fn add_accounts(hub: &Hub<'_>) -> Result<BTreeMap<String, String>> {
     let mut variables = BTreeMap::new();
     for (name, options) in ACCOUNTS {
@@ -213,7 +213,7 @@ fn add_accounts(hub: &Hub<'_>) -> Result<BTreeMap<String, String>> {
 fn pack(root: &Path, archive: &Path) -> Result<()> {
     let path = root.to_string_lossy();
     replace_in_toml(root, &path, ROOT_PLACEHOLDER)?;
-    // Every directory of this run is below the parent, and a dump has bytes in hexadecimal.
+    // Search for the scratch path, also in hexadecimal, which is how database dumps store bytes.
     let scratch = root.parent().unwrap_or(root).to_string_lossy();
     let spellings = [HEXLOWER.encode(scratch.as_bytes()), scratch.into_owned()];
     for file in audit::files_below(root)? {

@@ -13,15 +13,15 @@ use crate::topology::HubSite;
 /// Facts of a call that succeeded.
 const SUCCESSES: [&str; 3] = ["exit 0", "status 200", "status 202"];
 
-/// Runs each call at the hub whose country stands before it. A call must succeed and give the facts below it; `PATH = {name}`
-/// instead keeps the value as a variable.
+/// Runs each call at the hub named at the start of its line. The call must succeed and produce the facts listed below it; `PATH =
+/// {name}` stores a value in a variable instead.
 pub(super) fn run(workspace: &mut Workspace, sites: &[HubSite], file: &Path) -> Result<()> {
     for (line, expected) in Transcript::parse(&std::fs::read_to_string(file)?)?.steps {
         let (country, call) = line.split_once(' ').unwrap_or_default();
         let site = sites.iter().find(|site| site.country == country);
         workspace.site = site.with_context(|| format!("`{line}` names no hub"))?.clone();
         let done = if call.starts_with(call::EVENTUALLY) {
-            eventually("its facts", call::DEADLINE, || step(workspace, call, &expected).map(Some))
+            eventually("the expected facts", call::DEADLINE, || step(workspace, call, &expected).map(Some))
         } else {
             step(workspace, call, &expected)
         };

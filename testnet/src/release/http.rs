@@ -79,7 +79,7 @@ pub(super) fn https(site: &HubSite, time: i64, key: &str, request: &str, body: &
         let connection = ClientConnection::new(tls.clone(), "127.0.0.1".try_into()?)?;
         let sent = connect(site.national_port)
             .and_then(|stream| exchange(StreamOwned::new(connection, stream), request, &headers, body));
-        // Only a refused request is repeated: one that failed half-way may have been carried out.
+        // Retry only on 429: after other failures, the request may have taken effect.
         Ok((!sent.as_ref().is_ok_and(|response| response.status == TOO_MANY_REQUESTS)).then_some(sent))
     })?
 }

@@ -1,7 +1,7 @@
 //! Compatibility with released versions (`testnet/releases/README.md`).
 //!
-//! A release is frozen once, with its own programs: an archive of the files they wrote, and transcripts of what they answer about
-//! those files. Checking runs the same calls with today's programs, which must still give every recorded fact.
+//! Freezing a release archives the files that its programs wrote, and records their responses in transcripts. A check repeats those
+//! calls with the current programs, which must reproduce every recorded fact.
 
 mod bridge;
 mod call;
@@ -29,7 +29,7 @@ use self::workspace::Workspace;
 use crate::eventually::eventually;
 use crate::process::Programs;
 
-/// Facts that later versions drop on purpose, in a release's folder.
+/// Facts that later versions drop on purpose, in a release's directory.
 const CORRECTIONS: &str = "corrections.txt";
 /// Extension of a transcript, and of the list of calls that it is recorded from.
 const TRANSCRIPT: &str = "transcript";
@@ -40,17 +40,17 @@ const SETTLE: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ReleaseCommand {
-    /// Archive the files that a release writes, and record its answers. What the folder already holds is kept.
+    /// Archive the files that a release writes, and record its responses. Existing files are kept.
     Freeze {
-        /// Folder of the release, for example testnet/releases/1.0.0.
+        /// Directory of the release, for example testnet/releases/1.0.0.
         release: PathBuf,
         /// Directory with the released cresset, cresset-pki and cresset-audit.
         #[arg(long, value_name = "DIRECTORY")]
         programs: PathBuf,
     },
-    /// Check that the current programs open a frozen release's files and still give its answers.
+    /// Check that the current programs open a frozen release's files and respond compatibly.
     Check {
-        /// Folder of the release.
+        /// Directory of the release.
         release: PathBuf,
         /// Check only the transcript with this name.
         #[arg(long, value_name = "NAME")]
@@ -73,7 +73,7 @@ pub(crate) fn run(command: &ReleaseCommand, scratch: &Path) -> Result<()> {
     }
 }
 
-/// The folders of the frozen releases in a directory, by name.
+/// The directories of the frozen releases in a directory, by name.
 pub(crate) fn frozen_in(directory: &Path) -> Result<Vec<PathBuf>> {
     let entries = std::fs::read_dir(directory).with_context(|| format!("cannot read `{}`", directory.display()))?;
     let mut folders = entries.map(|entry| std::path::absolute(entry?.path())).collect::<Result<Vec<_>, _>>()?;
@@ -155,7 +155,7 @@ fn observe(workspace: &mut Workspace, line: &str, recorded: &Facts) -> Result<Fa
         let settled = eventually("the recorded answer", call::DEADLINE, || {
             Ok(Some(call::run(workspace, line)?).filter(|now| recorded.iter().all(|fact| holds(fact, now))))
         });
-        // Otherwise one more answer shows which facts are missing.
+        // On timeout, fall through and call once more to report the missing facts.
         if settled.is_ok() {
             return settled;
         }
@@ -163,7 +163,7 @@ fn observe(workspace: &mut Workspace, line: &str, recorded: &Facts) -> Result<Fa
     call::run(workspace, line)
 }
 
-/// The transcripts of a folder, by name.
+/// The transcripts of a directory, by name.
 fn transcripts(folder: &Path) -> Result<Vec<(String, Transcript)>> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder).with_context(|| format!("cannot read `{}`", folder.display()))? {

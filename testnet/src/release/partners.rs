@@ -23,7 +23,7 @@ use crate::topology::HubSite;
 pub(super) const CONNECTORS: &str = "inputs/connectors.toml";
 /// The files that are served, in the archive.
 const FILES: &str = "inputs/partners";
-/// A webhook that is away while the release is frozen, so that its notices wait in the archive.
+/// A webhook that is down during the freeze, so that the archive contains queued notifications.
 const AWAY: &str = "/hooks/away";
 /// When the TAXII collection got its objects.
 const ADDED: &str = "2026-11-20T09:00:00.000000Z";
@@ -69,7 +69,7 @@ impl Partners {
         site.add_console()?;
         let misp = Servers::start(&directory, &["national".to_owned()])?;
         misp.all[0].connect(site, "0")?;
-        // This server starts empty in every run, which must not withdraw what it once gave.
+        // The mock starts empty in every run, which must not withdraw the events fetched from it earlier.
         site.append_config("withdraw = false")?;
 
         let server = Arc::new(Server { files: root.join(FILES), tls, authority, seen: Mutex::default() });

@@ -20,7 +20,6 @@ pub(super) fn programs() -> Option<PathBuf> {
     versions.map(|version| version.path().join("bin")).filter(|bin| bin.join("initdb").exists()).max()
 }
 
-/// It runs until it is dropped.
 pub(super) struct Server {
     programs: PathBuf,
     directory: PathBuf,

@@ -1,11 +1,11 @@
-//! Transcripts: calls (`$ ...`), each followed by the facts of its answer, one a line. `#` starts a comment line.
+//! Transcripts: calls (`$ ...`), each followed by the facts of its response, one a line. `#` starts a comment line.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use anyhow::{Context, Result, ensure};
 
-/// What was observed of one answer.
+/// What was observed of one response.
 pub(super) type Facts = BTreeSet<String>;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -28,13 +28,13 @@ impl Transcript {
         Ok(Self { steps })
     }
 
-    /// The same calls with the facts that `observe` gives for them. It is told those recorded so far.
+    /// Re-records the calls. `observe` gets each call with its previous facts, and returns the new ones.
     pub(super) fn record(&self, mut observe: impl FnMut(&str, &Facts) -> Result<Facts>) -> Result<Self> {
         let steps = self.steps.iter().map(|(call, facts)| Ok((call.clone(), observe(call, facts)?)));
         Ok(Self { steps: steps.collect::<Result<_>>()? })
     }
 
-    /// Facts that a later recording of the same calls lacks, as `call: fact`. New facts are no difference.
+    /// Lists the facts missing from `later`, as `call: fact`. Additional facts are allowed.
     pub(super) fn missing_from(&self, later: &Self) -> Vec<String> {
         let pairs = self.steps.iter().zip(&later.steps);
         let lost = pairs.flat_map(|((call, then), (_, now))| {
@@ -43,7 +43,7 @@ impl Transcript {
         lost.collect()
     }
 
-    /// Refuses a pinned path that an answer lacks: its call would seem to prove a value, and would not.
+    /// Fails if a pinned path is absent from the response, because the pin would then check nothing.
     pub(super) fn check_pins(&self) -> Result<()> {
         for (call, facts) in &self.steps {
             let pins = call.split_once(" => ").map_or("", |(_, pins)| pins).split_whitespace();

@@ -22,7 +22,7 @@ use crate::topology::{COUNTRIES, HubSite, Topology};
 /// The files of a release. An archive keeps the modes of key files and empty directories, which Git does not.
 /// Unlike gzip, xz finds what the hubs' copies of each other's logs have in common.
 pub(super) const ARCHIVE: &str = "files.tar.xz";
-/// The same of release 0.1.0.
+/// The archive name used by release 0.1.0.
 const GZIP_ARCHIVE: &str = "files.tar.gz";
 /// [`Frozen`] as JSON, inside the archive.
 pub(super) const MANIFEST: &str = "frozen.json";
@@ -32,7 +32,7 @@ const START_DEADLINE: Duration = Duration::from_secs(60);
 const FIRST_KILL: Duration = Duration::from_millis(20);
 const KILLS_WHILE_SERVING: usize = 2;
 
-/// What calls need to know about the files.
+/// Metadata about a frozen release's files.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Frozen {
     /// POSIX seconds at which the hubs were stopped.
@@ -52,7 +52,7 @@ pub(crate) struct Unpacked {
 }
 
 impl Unpacked {
-    /// Unpacks the archive of a release's folder into `root`.
+    /// Unpacks the archive of a release's directory into `root`.
     pub(crate) fn create(programs: &Programs, release: &Path, root: &Path) -> Result<Self> {
         std::fs::create_dir_all(root)?;
         let archive = archive_in(release).with_context(|| format!("`{}` has no {ARCHIVE}", release.display()))?;
@@ -80,7 +80,7 @@ impl Unpacked {
             "unpacked".clone_into(&mut site.network);
             site.postgres.clear();
             site.write_config(&None)?;
-            // At its start the hub reaches no other, so it need not wait for one.
+            // No peer is reachable, so do not wait for one at start-up.
             let config = std::fs::read_to_string(site.config())?.replace("gate_wait_s = 20", "gate_wait_s = 0");
             std::fs::write(site.config(), config + "\n[withdrawal]\nstart_wait = \"0s\"\n")?;
         }
@@ -88,7 +88,7 @@ impl Unpacked {
     }
 }
 
-/// Where calls run.
+/// The environment in which transcript calls run.
 pub(super) struct Workspace {
     pub(super) root: PathBuf,
     pub(super) frozen: Frozen,
@@ -163,7 +163,8 @@ impl Workspace {
         Ok(())
     }
 
-    /// Starts and kills the hub, each time a little later, until it has also been killed while it serves and indexes. Returns how often.
+    /// Kills the starting hub a little later each time, until a kill lands while it serves and indexes. Returns the number of
+    /// kills.
     pub(super) fn interrupt_migration(&self) -> Result<usize> {
         let hub = Hub::new(&self.programs, &self.site);
         let mut lifetime = FIRST_KILL;
@@ -184,11 +185,11 @@ impl Workspace {
     }
 
     pub(super) fn stop(&mut self) -> Result<()> {
-        self.daemon.take().context("the hub does not run")?.stop()
+        self.daemon.take().context("the hub is not running")?.stop()
     }
 }
 
-/// The archive in a release's folder, if there is one.
+/// The archive in a release's directory, if there is one.
 pub(super) fn archive_in(release: &Path) -> Option<PathBuf> {
     [ARCHIVE, GZIP_ARCHIVE].into_iter().map(|name| release.join(name)).find(|archive| archive.exists())
 }

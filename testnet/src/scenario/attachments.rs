@@ -1,4 +1,4 @@
-//! A large file goes from one hub to another although each is killed, passes stock clients, and is unreadable after its withdrawal.
+//! A large attachment survives crashes of both hubs, works with curl and tus, and is unreadable after withdrawal.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -26,7 +26,7 @@ const OUTSIDER: usize = 1;
 const RECEIVER: usize = 2;
 const HUBS: usize = 3;
 const OFFICERS: usize = 3;
-/// The origin's rate lets a transfer last at least so long, so that a kill hits it.
+/// The origin is throttled so that a transfer lasts this long and can be interrupted.
 const TRANSFER_S: u64 = 8;
 const REPEATED_BYTES_MAX: u64 = 16 * MIB;
 const DEADLINE: Duration = Duration::from_secs(600);
@@ -36,7 +36,7 @@ const FETCHED: &str = "cresset_attachments_fetched_bytes_total";
 const TUSPY: &str = "CRESSET_TUSPY";
 const TUS_CLIENT: &str = include_str!("../../clients/tus_uploads.py");
 
-/// Tells the story in a new directory, which needs room for three times `mib`.
+/// Runs the scenario. Needs three times `mib` of disk space.
 pub(crate) fn run(directory: &Path, mib: u64) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
@@ -76,7 +76,7 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// The hub that lives on counts the bytes.
+    /// Kills `victim` in mid-transfer, and uses the other hub's metrics to check that the transfer resumes.
     fn survive_kill(&mut self, victim: usize) -> Result<()> {
         let (witness, metric) = if victim == ORIGIN { (RECEIVER, FETCHED) } else { (ORIGIN, SERVED) };
         let site = self.network.hub(witness).site;
@@ -111,7 +111,10 @@ impl Run<'_> {
         std::io::copy(&mut File::open(&self.recording.path)?.take(MIB + 7), &mut part)?;
         let mut get = hub.command(&["attachment", "get", &self.id, "--out"]);
         let saved = run_program(get.arg(&out), &[0])?;
-        ensure!(String::from_utf8_lossy(&saved.stderr).contains("Resuming"), "it began anew");
+        ensure!(
+            String::from_utf8_lossy(&saved.stderr).contains("Resuming"),
+            "the download restarted instead of resuming"
+        );
         // The file exists now.
         run_program(&mut get, &[1])?;
         self.recording.check_copy(&out)?;
@@ -146,7 +149,7 @@ impl Run<'_> {
         ensure!(listed(outsider, &self.id)?.is_none(), "it lists the attachment");
         outsider.run(&["attachment", "get", &self.id], &[NOT_FOUND])?;
         check_no_file(&outsider.site.data(), &self.id)?;
-        ensure!(!files_with_canary(&self.recording.path)?.is_empty(), "the search would find nothing");
+        ensure!(!files_with_canary(&self.recording.path)?.is_empty(), "the canary is missing from the original file");
         for hub in self.network.hubs() {
             let files = files_with_canary(&hub.site.directory)?;
             ensure!(files.is_empty(), "plaintext is in {files}");
@@ -212,7 +215,7 @@ impl Run<'_> {
         recording.check_copy(&self.out())
     }
 
-    /// No other hub runs, so none can tell it of the withdrawal.
+    /// Restores the origin with all peers stopped, so that it cannot learn of the withdrawal from them.
     fn restore_alone(&mut self) -> Result<()> {
         let hub = self.network.hub(ORIGIN);
         self.network.stop_all()?;
@@ -243,7 +246,7 @@ fn check_no_file(directory: &Path, id: &str) -> Result<()> {
     Ok(())
 }
 
-/// One a line. `grep` reads gigabytes in seconds, and ends with 2 if a running database has replaced a file.
+/// Lists the files that contain the canary, one per line. `grep` exits with 2 if a running database replaces a file.
 fn files_with_canary(path: &Path) -> Result<String> {
     let found = run_program(Command::new("grep").env("LC_ALL", "C").args(["-rlsF", CANARY]).arg(path), &[0, 1, 2])?;
     Ok(String::from_utf8_lossy(&found.stdout).into_owned())

@@ -1,5 +1,4 @@
-//! What waits for people: a publish is taken back or goes out after its hold, a plan is approved by a second user, an unlabelled event
-//! gets its label, and the other hub's operators decide about what was not taken.
+//! Operator workflows: delaying and cancelling a publish, approving a plan, labelling an event, and reviewing received objects.
 
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
@@ -25,23 +24,22 @@ const LUXEMBOURG: usize = 1;
 const HUBS: usize = 2;
 const OFFICERS: usize = 3;
 const DEADLINE: Duration = Duration::from_secs(60);
-/// Any user who is not the one that runs the story.
+/// An arbitrary user id other than the one that runs the scenario.
 const SECOND_USER: u32 = 65_534;
 
-/// Tells the story in a new directory.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = Story::new();
-    println!("What waits for people: holds, plans, questions and a review queue, at two hubs.");
+    println!("Operator workflows at two hubs: delayed publishes, plans, missing labels and the review queue.");
     founding::found(&story, &programs, &topology, None)?;
     let config = std::fs::OpenOptions::new().append(true).open(topology.hubs[LUXEMBOURG].config());
     config.and_then(|mut config| config.write_all(b"\n[review]\nunits_max = 1\n")).context("no configuration")?;
     let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
     network.wait_until_connected()?;
-    story.step("A publish waits, survives a restart, and is taken back", || taken_back(&mut network, directory))?;
+    story.step("A delayed publish survives a restart and is cancelled", || taken_back(&mut network, directory))?;
     story.step("Luxembourg releases one event and drops another", || reviewed(&mut network, directory))?;
-    story.step("A plan goes out exactly, or not at all", || planned(network.hub(AUSTRIA), directory))?;
+    story.step("An approved plan is published unchanged or not at all", || planned(network.hub(AUSTRIA), directory))?;
     story.step("An unlabelled event gets its label", || labelled(&mut network, directory))?;
     story.step("Luxembourg leaves, and its disk holds no title or value", || left(&network, directory))?;
     network.stop_all()
@@ -75,7 +73,7 @@ fn taken_back(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let waiting = ask(network.hub(AUSTRIA), &["publish", "waiting"], 0)?;
     ensure!(waiting["holds"][0]["objects"][0]["uuid"] == uuid.as_str(), "the restart lost it: {waiting}");
     ask(network.hub(AUSTRIA), &["publish", "undo", &id, "--reason", "wrong file"], 0)?;
-    ensure!(network.hub(AUSTRIA).show(&uuid)?.is_none(), "it went out all the same");
+    ensure!(network.hub(AUSTRIA).show(&uuid)?.is_none(), "the cancelled event was published");
     network.wait_until_connected()
 }
 
@@ -89,7 +87,10 @@ fn reviewed(network: &mut Network<'_>, directory: &Path) -> Result<()> {
             Ok(cases.iter().find(|case| case["uuid"] == uuid.as_str()).map(|case| case["id"].to_string()))
         })?;
         let case = ask(network.hub(LUXEMBOURG), &["review", "show", &id], 0)?;
-        ensure!(case["summary"]["reason"] == "size" && case["native"]["Event"].is_object(), "it shows {case}");
+        ensure!(
+            case["summary"]["reason"] == "size" && case["native"]["Event"].is_object(),
+            "unexpected output: {case}"
+        );
         ensure!(network.hub(LUXEMBOURG).show(&uuid)?.is_none(), "it is served before anybody has looked");
         ask(network.hub(LUXEMBOURG), &["review", order, &id, "--reason", "read it"], 0)?;
         let is_served = network.hub(LUXEMBOURG).show(&uuid)?.is_some();
@@ -105,7 +106,7 @@ fn planned(hub: Hub<'_>, directory: &Path) -> Result<()> {
     let plan = directory.join("event.plan");
     let plan = path(&plan)?;
     ask(hub, &["publish", path(&file)?, "--to", "LU", "--dry-run", "--plan-out", plan], 0)?;
-    // Only root can speak for somebody else.
+    // Only root can switch to another user.
     if rustix::process::geteuid().is_root() {
         approve_as_second_user(hub, directory, &[plan, path(&file)?])?;
         let shown = ask(hub, &["plan", "show", plan], 0)?;
@@ -115,7 +116,10 @@ fn planned(hub: Hub<'_>, directory: &Path) -> Result<()> {
     }
     let refused = output(&mut hub.command(&["publish", "--plan", plan, path(&other)?]))?;
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-    ensure!(!refused.status.success() && said.contains("not the one that the plan was made for"), "it says {said}");
+    ensure!(
+        !refused.status.success() && said.contains("not the one that the plan was made for"),
+        "unexpected output: {said}"
+    );
     ask(hub, &["publish", "--plan", plan, path(&file)?], 0)?;
     ensure!(hub.show(&uuid)?.is_some(), "the planned event did not go out");
     Ok(())
@@ -156,13 +160,13 @@ fn labelled(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     })
 }
 
-/// A command's answer as JSON; it must end with this code.
+/// Runs a command, checks its exit code, and parses its JSON output.
 fn ask(hub: Hub<'_>, arguments: &[&str], code: i32) -> Result<Value> {
     let arguments: Vec<&str> = std::iter::once("--json").chain(arguments.iter().copied()).collect();
     let output = hub.run(&arguments, &[code])?;
-    serde_json::from_slice(&output.stdout).context("the answer is no JSON")
+    serde_json::from_slice(&output.stdout).context("invalid JSON output")
 }
 
 fn path(path: &Path) -> Result<&str> {
-    path.to_str().context("a path that is no text")
+    path.to_str().context("the path is not UTF-8")
 }

@@ -29,7 +29,6 @@ const SOFTHSM: &str = "/usr/lib/softhsm/libsofthsm2.so";
 /// An audience key serves one day and is kept for seven more.
 const DAYS_UNTIL_EXPIRY: i64 = 9;
 
-/// Runs the scenario in a new directory.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let story = Story::new();
     let programs = Programs::locate()?;
@@ -62,11 +61,13 @@ fn on_token(story: &Story, mut programs: Programs, directory: &Path) -> Result<(
     story.step("Keys are renewed after the backup, then the disk is lost", || drill.restore_after_renewal())?;
     story.step("There is no backup: recovery file and supplement bring the hub back", || drill.recover_alone())?;
     story.step("Audience keys expire; a hub that was away misses nothing", || drill.expire_keys(&clock))?;
-    story.step("The data keys are lost: the hub says so, and gets back what others keep", || drill.lose_data_keys())?;
+    story.step("The data keys are lost: the hub reports it, and recovers objects from its peers", || {
+        drill.lose_data_keys()
+    })?;
     drill.network.stop_all()
 }
 
-/// Where the packaged configuration has them.
+/// Moves the software keys to where the packaged configuration keeps them.
 fn move_software_keys_into_data_dir(site: &HubSite) -> Result<()> {
     let from = site.directory.join("software-keys");
     let to = site.data().join("keys/software");
@@ -107,7 +108,7 @@ impl<'a> Drill<'a> {
         self.austria().import_roster(&chain)?;
         let mut round = 0;
         self.network.wait(AUSTRIA, "the former keys to be destroyed", DEADLINE, |hub| {
-            // Log keys change with the first signature after their time.
+            // The log key rotates at the first signature after the changeover time.
             round += 1;
             hub.publish(&fixture::write_small(&topology.root, &format!("renewing {round}"))?.1, &[])?;
             let log = std::fs::read_to_string(site.log())?;
@@ -151,7 +152,7 @@ impl<'a> Drill<'a> {
         self.start()?;
         self.wait_for(AUSTRIA, &missed)?;
         self.network.wait_until_equal()?;
-        // Keys are looked at after a start, and then once a minute.
+        // Key expiry is checked at start-up and then once a minute, so restart to avoid waiting.
         self.network.stop(AUSTRIA)?;
         self.start()?;
         self.network.wait(AUSTRIA, "old keys to be destroyed", DEADLINE, |hub| {
@@ -240,7 +241,7 @@ impl<'a> Drill<'a> {
     }
 }
 
-/// The JSON answer of a command that must end with this exit code.
+/// The JSON response of a command that must end with this exit code.
 fn ask(hub: Hub<'_>, arguments: &[&str], code: i32) -> Result<Value> {
     let output = hub.run(&[&["--json"], arguments].concat(), &[code])?;
     serde_json::from_slice(&output.stdout).context("invalid JSON")

@@ -1,4 +1,4 @@
-//! A duty officer's night: an alert from Estonia rings in Austria, is acknowledged there, and goes on to the CSIRTs network.
+//! An alert from Estonia is delivered in Austria, acknowledged, and forwarded to the CSIRTs network.
 
 use std::path::Path;
 use std::time::Duration;
@@ -31,7 +31,6 @@ const DUTY: &str = "duty@cert.example";
 const CSIRTS: &str = "warnings@csirts.example";
 const PHONE: &str = "+352 555 0100";
 
-/// Tells the story in a new directory.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
@@ -40,7 +39,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     };
     let story = Story::new();
     let runtime = Runtime::new()?;
-    println!("An alert from Estonia rings in Austria, is acknowledged there, and goes on to the CSIRTs network.");
+    println!("An alert from Estonia is delivered in Austria, acknowledged, and forwarded to the CSIRTs network.");
     let consortium = founding::found(&story, &programs, &topology, None)?.consortium;
     let start = || runtime.block_on(Webhook::start(directory));
     let chat = start()?;
@@ -57,7 +56,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
 
     let mut run = Run { story: &story, network, runtime, mail, chat, sender_chat, directory, alert: String::new() };
     story.step("Austria tests its channels, and Luxembourg states its duty contact", || run.prepare())?;
-    story.step("Estonia sends an alert; mail and chat ring in Austria", || run.ring())?;
+    story.step("Estonia sends an alert; Austria is notified by mail and chat", || run.ring())?;
     story.step("Austria acknowledges, and Estonia sees it", || run.acknowledge())?;
     story.step("Luxembourg does not: Estonia is told whom to call", || run.escalate())?;
     story.step("Austria warns the CSIRTs network while its mail server is down", || run.warn())?;
@@ -71,9 +70,9 @@ struct Run<'a> {
     network: Network<'a>,
     runtime: Runtime,
     mail: SmtpServer,
-    /// Austria's.
+    /// Austria's webhook.
     chat: Webhook,
-    /// Estonia's.
+    /// Estonia's webhook.
     sender_chat: Webhook,
     directory: &'a Path,
     alert: String,
@@ -195,7 +194,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Waits for a mail, shows it, and gives its body.
+    /// Waits for a mail, shows it, and returns its body.
     fn mail_to(&self, address: &str, subject: &str) -> Result<String> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let mail = eventually(&format!("mail to {address}"), DEADLINE, || {

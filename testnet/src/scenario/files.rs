@@ -1,4 +1,5 @@
-//! Ordinary files through the command line: a feed folder, the operator's label, an event that turns TLP:RED, and the audit of it all.
+//! Ordinary files through the command line: a feed directory, the operator's label, an event that turns TLP:RED, and the audit of
+//! it all.
 
 use std::fs;
 use std::path::Path;
@@ -20,7 +21,6 @@ const DEADLINE: Duration = Duration::from_secs(60);
 const FAILURE: i32 = 1;
 const NOTHING_RELEASED: i32 = 4;
 
-/// Runs the scenario in a new directory.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, 2, 3)?;
@@ -53,12 +53,12 @@ fn feed(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     fs::write(folder.join("b.json"), windows.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>())?;
     fs::write(folder.join("manifest.json"), json!({ &first: { "info": "plain" } }).to_string())?;
     fs::write(folder.join("hashes.csv"), "")?;
-    // The command line finds the first fault; only the hub knows the second.
+    // The CLI detects the syntax error; only the hub detects the classification mark.
     let classified = json!({ "info": "x", "Tag": [{ "name": "osint" }], "comment": "RESTREINT UE/EU RESTRICTED" });
     for (text, cause) in [("{\n\"info\": }".to_owned(), "line 2, column 9"), (classified.to_string(), "classif")] {
         fs::write(folder.join("c.json"), text)?;
         let said = publish(network.hub(PUBLISHER), &folder, "", FAILURE)?;
-        ensure!(said.contains("c.json") && said.contains(cause), "it says {said}");
+        ensure!(said.contains("c.json") && said.contains(cause), "unexpected output: {said}");
         ensure!(network.hub(PUBLISHER).show(&first)?.is_none(), "a part of the folder was published");
     }
     fs::remove_file(folder.join("c.json"))?;
@@ -74,7 +74,7 @@ fn labelled(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     fs::write(&file, event.to_string())?;
     let said = publish(network.hub(PUBLISHER), &file, "", NOTHING_RELEASED)?;
     let options = "--label green --distribution connected";
-    ensure!(said.contains(&format!("cresset publish {options} {}", file.display())), "it says {said}");
+    ensure!(said.contains(&format!("cresset publish {options} {}", file.display())), "unexpected output: {said}");
     publish(network.hub(PUBLISHER), &file, options, 0)?;
     arrives(network, &uuid)
 }
@@ -88,9 +88,12 @@ fn turns_red(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let file = directory.join("red.json");
     fs::write(&file, event.to_string())?;
     let said = publish(network.hub(PUBLISHER), &file, "", NOTHING_RELEASED)?;
-    ensure!(said.contains("stored at this hub only") && said.contains("(TLP:GREEN) is at LU: told"), "it says {said}");
+    ensure!(
+        said.contains("stored at this hub only") && said.contains("(TLP:GREEN) is at LU: told"),
+        "unexpected output: {said}"
+    );
     network.wait(RECIPIENT, "the notice", DEADLINE, |hub| Ok((hub.search(&value)? == 0).then_some(())))?;
-    // The notice does not stand in the way of the real version.
+    // The restriction notice must not block a later delivery of the TLP:RED version.
     publish(network.hub(PUBLISHER), &file, "--to LU", 0)?;
     network.wait(RECIPIENT, "the TLP:RED version", DEADLINE, |hub| Ok((hub.search(&value)? == 1).then_some(())))?;
     arrives(network, &uuid)

@@ -1,4 +1,4 @@
-//! First light: three national hubs found a consortium, share an event under TLP, lose a hub, survive a crash, are audited.
+//! The demo: three hubs form a consortium, share an event under TLP, survive an outage and a crash, and are audited.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -27,36 +27,35 @@ const OFFICERS: usize = 3;
 const GROUP: GroupPlan<'_> = GroupPlan { name: "Beacon working group", members: &["AT", "LU"] };
 /// How the event is addressed: Estonia by name (it may have TLP:RED), Luxembourg by its group.
 const ADDRESSING: [&str; 6] = ["--to", "EE", "--group", GROUP.name, "--lane", "urgent"];
-/// Small events while one hub is killed.
+/// Number of events to publish during the crash.
 const CRASH_EVENTS: usize = 40;
-/// How long other hubs may take to name a head in their own logs.
+/// Timeout for other hubs to confirm a checkpoint.
 const CONFIRM_DEADLINE: Duration = Duration::from_secs(150);
 
-/// Tells the story in a new directory.
 pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
     let programs = Programs::with_any_token()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = Story::new();
     println!("First light: three national hubs share one event under TLP, and an auditor checks what happened.");
-    println!("Real programs on this machine, in {}; nothing leaves it.", directory.display());
+    println!("Everything runs on this machine, with the real programs, in {}.", directory.display());
 
     let founded = founding::found(&story, &programs, &topology, Some(GROUP))?;
     let mut network = story.step("Start the three hubs", || start(&story, &programs, &topology))?;
-    story.step("A classical TLS client knocks", || knock(&story, &network))?;
+    story.step("A TLS client without post-quantum key exchange tries to connect", || knock(&story, &network))?;
     let mut tale =
         Tale { story: &story, network: &mut network, directory, founded, random: SeededRandom::new(seed), agreed: 0 };
     let figures = tale.tell(&programs)?;
     drop(network);
 
-    println!("\nThe story in short");
+    println!("\nSummary");
     figures.tell(&story);
     println!("\nOpen the auditor's report in a browser:\n    {}", report_file(directory).display());
-    println!("\nNext: keep three hubs running, with accounts and this event. It prints commands to try.");
+    println!("\nNext: start three hubs with sample accounts and this event, and get commands to try:");
     println!("    {} up --samples", programs.directory().join("cresset-testnet").display());
     Ok(())
 }
 
-/// Beside the directory, which is removed at the end.
+/// The report is written next to the network's directory, because that is removed at the end.
 fn report_file(directory: &Path) -> PathBuf {
     directory.with_added_extension("html")
 }
@@ -69,7 +68,7 @@ fn start<'a>(story: &Story, programs: &'a Programs, topology: &'a Topology) -> R
         let memory =
             network.pid(n).and_then(figures::resident_mib).map_or_else(String::new, |mib| format!("{mib} MiB"));
         let status = hub.status()?;
-        let what = format!("{} peers connected, log opened with {} leaves", status.peers, status.signed_size);
+        let what = format!("{} peers connected, {} log entries", status.peers, status.signed_size);
         rows.push(vec![hub.site.name.clone(), format!("127.0.0.1:{}", hub.site.port), memory, what]);
     }
     story.table(&rows);
@@ -78,15 +77,12 @@ fn start<'a>(story: &Story, programs: &'a Programs, topology: &'a Topology) -> R
 
 fn knock(story: &Story, network: &Network<'_>) -> Result<()> {
     match handshake::classical_client_is_refused(network.hub(AUSTRIA).site)? {
-        Some(answer) => story.say(&format!(
-            "Hubs agree on keys with ML-KEM-1024 and P-384 together, never with an elliptic curve alone. {answer}."
-        )),
+        Some(answer) => story.say(&format!("Hubs require a hybrid key exchange with ML-KEM-1024 and P-384. {answer}.")),
         None => crate::skip::skip("scenario first-light", "the program `openssl`", "openssl")?,
     }
     Ok(())
 }
 
-/// The part of the story in which the hubs run.
 struct Tale<'t, 'a> {
     story: &'t Story,
     network: &'t mut Network<'a>,
@@ -97,7 +93,7 @@ struct Tale<'t, 'a> {
     agreed: u64,
 }
 
-/// What the story ends with.
+/// Measurements for the final summary.
 #[derive(Debug, Default)]
 struct Figures {
     units: usize,
@@ -119,20 +115,20 @@ impl Tale<'_, '_> {
     fn tell(&mut self, programs: &Programs) -> Result<Figures> {
         let mut figures = Figures::default();
         let event = fixture::write_beacon(self.directory, self.group()?)?;
-        self.step("Austria asks what would be released (dry run)", |tale| tale.dry_run(&event))?;
+        self.step("Austria previews what each hub would receive (dry run)", |tale| tale.dry_run(&event))?;
         self.step("Austria publishes the event", |tale| tale.publish(&event, &mut figures))?;
         self.step("Austria shares a STIX bundle and a CSAF advisory", |tale| {
             formats::demonstrate(tale.story, tale.network, tale.directory)
         })?;
-        self.step("Austria takes back an event that it published by mistake", |tale| {
+        self.step("Austria withdraws an event that it published by mistake", |tale| {
             withdrawal::demonstrate(tale.story, tale.network, tale.directory)
         })?;
-        self.step("Luxembourg is away while Austria publishes an update", |tale| tale.away(&mut figures))?;
+        self.step("Luxembourg is offline while Austria publishes an update", |tale| tale.away(&mut figures))?;
         self.step("Austria is killed (kill -9) while it publishes", |tale| tale.crash(&mut figures))?;
         let bundles = self.step("Each hub exports its log for its auditor", |tale| tale.export(&mut figures))?;
         figures.sign_ms = figures::sign_ms(self.network.hub(ESTONIA).site)?;
         self.network.stop_all()?;
-        self.step("An auditor replays all three, offline", |tale| tale.audit(programs, &bundles, &mut figures))?;
+        self.step("An auditor verifies all three logs offline", |tale| tale.audit(programs, &bundles, &mut figures))?;
         Ok(figures)
     }
 
@@ -146,8 +142,8 @@ impl Tale<'_, '_> {
         let options: Vec<&str> = ADDRESSING.into_iter().chain(["--dry-run"]).collect();
         let object = self.publish_one(event, &options)?;
         self.story.say(&format!(
-            "One MISP event, {} units under mixed TLP labels, one of them a victim. Estonia is named, the working group is \
-             Austria and Luxembourg.",
+            "The MISP event has {} parts (units) with mixed TLP labels, and one identifies a victim. It is addressed to \
+             Estonia by name, and to the working group of Austria and Luxembourg.",
             object.units
         ));
         release_words::tell(self.story, &object, &|country| self.name(country));
@@ -155,7 +151,7 @@ impl Tale<'_, '_> {
             bail!("a dry run released something");
         }
         let after = self.network.hub(AUSTRIA).status()?.size;
-        self.story.say(&format!("Nothing was sent: the log has {after} leaves, {before} before."));
+        self.story.say(&format!("Nothing was sent: the log has {after} entries, and had {before} before."));
         Ok(())
     }
 
@@ -171,8 +167,8 @@ impl Tale<'_, '_> {
         figures.everywhere = began.elapsed();
         self.network.wait_until_equal()?;
         self.story.say(&format!(
-            "{} views went out, each encrypted for exactly its hubs; with the decision record that makes {} leaves in \
-             Austria's log, signed in {:.0} ms and opened by both other hubs after {:.1} s.",
+            "Austria sent {} views of the event, each encrypted for its recipients only. The views and the policy decision \
+             are {} entries in its log, signed in {:.0} ms. Both other hubs had the event after {:.1} s.",
             object.views.len(),
             object.leaves().count(),
             figures.publish.as_secs_f64() * 1_000.0,
@@ -182,7 +178,7 @@ impl Tale<'_, '_> {
         self.look_for_values()
     }
 
-    /// Every hub shows exactly the units that the answer promised.
+    /// Checks that each hub has as many units as the publish response reported, and a valid inclusion proof.
     fn check_units(&self, object: &PublishedObject) -> Result<()> {
         for release in &object.hubs {
             let hub = self.by_country(&release.country)?;
@@ -242,15 +238,14 @@ impl Tale<'_, '_> {
         self.network.restart(LUXEMBOURG)?;
         self.wait_for(&[LUXEMBOURG], &object)?;
         self.network.wait_until_equal()?;
-        // Leaves of the same second may come later: only what is older counts as agreed.
+        // More leaves may follow within this second, so use the previous one.
         self.agreed = jiff::Timestamp::now().as_second().unsigned_abs().saturating_sub(1);
         figures.caught_up = began.elapsed();
         if self.network.hub(LUXEMBOURG).search(UPDATE_VALUE)? == 0 {
             bail!("Luxembourg has the update but does not find `{UPDATE_VALUE}`");
         }
         self.story.say(&format!(
-            "Luxembourg starts again and has caught up {:.1} s later, leaf by leaf; `cresset search {UPDATE_VALUE}` finds \
-             the event there.",
+            "Luxembourg restarts and catches up in {:.1} s. There, `cresset search {UPDATE_VALUE}` now finds the event.",
             figures.caught_up.as_secs_f64()
         ));
         Ok(())
@@ -262,8 +257,8 @@ impl Tale<'_, '_> {
         let promises = crash::kill_while_publishing(self.network, AUSTRIA, &files, moment)?;
         (figures.acknowledged, figures.unanswered) = (promises.objects.len(), promises.unanswered);
         self.story.say(&format!(
-            "Three clients publish {CRASH_EVENTS} small events; Austria is killed {} ms after acknowledgement {}. {} were \
-             acknowledged, {} got no answer.",
+            "Three clients publish {CRASH_EVENTS} small events. Austria is killed {} ms after acknowledgement number {}. In \
+             total, {} events were acknowledged and {} were not.",
             moment.then_ms, moment.acknowledged, figures.acknowledged, figures.unanswered
         ));
         let began = Instant::now();
@@ -273,8 +268,8 @@ impl Tale<'_, '_> {
         self.network.wait_until_equal()?;
         crash::check_promises(self.network, AUSTRIA, &promises)?;
         self.story.say(&format!(
-            "Started again, it first asks its peers what they hold of its log, and signs {:.1} s later. Every acknowledged \
-             event is in its log and at all three hubs; nothing was signed twice.",
+            "After restarting, Austria checks its log against its peers' copies, and can sign again after {:.1} s. Every \
+             acknowledged event is in its log and at all three hubs, and all copies of the log agree.",
             figures.back.as_secs_f64()
         ));
         Ok(())
@@ -292,7 +287,7 @@ impl Tale<'_, '_> {
             figures.leaves += status.signed_size;
             figures.objects = figures.objects.max(status.objects);
             let what = format!(
-                "{} files, {} leaves: its own log and its copies of the others'",
+                "{} files, {} entries: its own log and its copies of the other logs",
                 exported.files, exported.leaves
             );
             rows.push(vec![hub.site.name.clone(), what]);
@@ -302,9 +297,10 @@ impl Tale<'_, '_> {
         Ok(bundles)
     }
 
-    /// Once other Member States' logs name a head that includes the event, Austria cannot rewrite it unseen.
+    /// Waits until the other hubs confirm a checkpoint that covers the event, after which any rewrite is detectable.
     fn wait_until_confirmed(&mut self) -> Result<()> {
-        self.story.say("A minute of quiet: within it each hub names the newest heads of the others in its own log.");
+        self.story
+            .say("Waiting about a minute for each hub to record the other hubs' signed checkpoints in its own log.");
         let others = HUBS - 1;
         let confirmed = self.network.wait(AUSTRIA, "the others to confirm the event", CONFIRM_DEADLINE, |hub| {
             let by = hub.show(BEACON_UUID)?.context("the event is gone")?.anchoring.confirmed_by;
@@ -315,7 +311,7 @@ impl Tale<'_, '_> {
         })?;
         let names: Vec<String> = confirmed.iter().map(|country| self.name(country)).collect();
         self.story.say(&format!(
-            "The event is confirmed in the logs of {}: from now on Austria could not deny it.",
+            "The logs of {} now confirm the event, so Austria can no longer deny publishing it.",
             names.join(" and ")
         ));
         Ok(())
@@ -327,8 +323,8 @@ impl Tale<'_, '_> {
         let seconds = began.elapsed().as_secs_f64();
         figures.verdict = untouched.verdict.clone();
         self.story.say(&format!(
-            "Every leaf, head, signature, opening and release decision is checked again from the three bundles alone, in \
-             {seconds:.1} s. Everything up to the update must be confirmed in another hub's log too."
+            "The auditor verifies every log entry, signature and release decision from the three exported bundles alone, in \
+             {seconds:.1} s. Everything up to the update must also be confirmed in another hub's log."
         ));
         if untouched.code >= FAULT_MIN {
             bail!("the audit of what the hubs exported is {}:{}", untouched.verdict, untouched.findings());
@@ -344,7 +340,7 @@ impl Tale<'_, '_> {
         self.story.table(&[row("as exported", &untouched), row("one bit flipped", &flipped)]);
         let place = flip.position;
         let name = short(&flip.name);
-        self.story.say(&format!("The bit is in byte {place} of {} of {name} in Austria's bundle.", flip.len));
+        self.story.say(&format!("The flipped bit is in Austria's bundle, in {name}, byte {place} of {}.", flip.len));
         if flipped.verdict == untouched.verdict {
             bail!("a flipped bit did not change the verdict: {} at {}", flip.name, flip.position);
         }
@@ -356,7 +352,7 @@ impl Tale<'_, '_> {
         let mut objects = self.network.hub(AUSTRIA).publish(file, options)?.objects;
         match (objects.pop(), objects.is_empty()) {
             (Some(object), true) => Ok(object),
-            _ => bail!("the answer is not about one object"),
+            _ => bail!("expected exactly one object in the publish response"),
         }
     }
 
@@ -381,7 +377,7 @@ impl Tale<'_, '_> {
 
     fn by_country(&self, country: &str) -> Result<usize> {
         let position = self.network.hubs().position(|hub| hub.site.country == country);
-        position.with_context(|| format!("there is no hub of {country}"))
+        position.with_context(|| format!("unknown hub {country}"))
     }
 }
 
@@ -397,7 +393,7 @@ const LOG_ID_LEN: usize = 64;
 const LOG_ID_SHOWN: usize = 8;
 /// How long an object may take to arrive.
 const ARRIVAL_DEADLINE: Duration = Duration::from_secs(60);
-/// Exit codes of a replay from here on say that something does not verify.
+/// The lowest exit code of `cresset-audit replay` that means a verification failure.
 const FAULT_MIN: i32 = 20;
 
 impl Figures {
@@ -411,7 +407,7 @@ impl Figures {
             (
                 "speed",
                 format!(
-                    "published and signed in {}, opened by both other hubs after {}",
+                    "published and signed in {}, received by both other hubs after {}",
                     ms(self.publish),
                     seconds(self.everywhere)
                 ),
@@ -420,7 +416,7 @@ impl Figures {
             (
                 "crash",
                 format!(
-                    "{} acknowledged, {} unanswered, none of the acknowledged lost; back in {}",
+                    "{} acknowledged and all kept, {} unacknowledged; restarted in {}",
                     self.acknowledged,
                     self.unanswered,
                     seconds(self.back)
@@ -430,12 +426,12 @@ impl Figures {
                 "signing",
                 self.sign_ms.map_or_else(
                     || "not measured".to_owned(),
-                    |ms| format!("about {:.0} ms for a head, both signatures", ms.max(1.0)),
+                    |ms| format!("about {:.0} ms per checkpoint, for both signatures", ms.max(1.0)),
                 ),
             ),
-            ("logs", format!("{} leaves in three logs, {} objects", self.leaves, self.objects)),
+            ("logs", format!("{} entries in three logs, {} objects", self.leaves, self.objects)),
             ("audit", format!("{} as exported, {} with one bit flipped", self.verdict, self.flipped)),
-            ("in all", format!("{:.0} s; nothing is left running", story.seconds())),
+            ("total", format!("{:.0} s; nothing is left running", story.seconds())),
         ];
         story.table(&rows.map(|(what, text)| vec![what.to_owned(), text]));
     }

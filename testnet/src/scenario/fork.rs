@@ -27,16 +27,15 @@ const LUXEMBOURG: usize = 1;
 const OFFICERS: usize = 3;
 const HUBS_MIN: usize = 4;
 const HALVES: [&str; 2] = ["north", "south"];
-/// Both halves have to know their version of the log before they meet.
+/// Timeout for each half to receive its branch of the log.
 const SPREAD_DEADLINE: Duration = Duration::from_secs(120);
-/// How soon an honest hub that holds both notes should have told everybody. It is printed, not asserted: machines differ.
+/// Target time for fork evidence to reach every hub. Only printed, because machines differ.
 const EVIDENCE_TARGET_S: u64 = 10;
 /// How long the whole may take, with the restart of a hub in it.
 const MEET_DEADLINE: Duration = Duration::from_secs(60);
 
-/// Tells the story in a new directory.
 pub(crate) fn run(directory: &Path, hubs: usize) -> Result<()> {
-    ensure!(hubs >= HUBS_MIN, "a network that can be divided has at least {HUBS_MIN} hubs");
+    ensure!(hubs >= HUBS_MIN, "the fork scenario needs at least {HUBS_MIN} hubs");
     let programs = Programs::locate()?;
     let mut topology = Topology::create(directory, hubs, OFFICERS)?;
     divide(&mut topology)?;
@@ -50,13 +49,13 @@ pub(crate) fn run(directory: &Path, hubs: usize) -> Result<()> {
     let evidence = story.step("Luxembourg connects the halves", || meet(&story, &programs, &topology, &mut network))?;
     story.step("Anybody can verify the proof", || verify(&story, &programs, &topology, &network, &founded))?;
     story.step("The log stays frozen, everything else goes on", || go_on(&mut network, directory, &evidence))?;
-    story.step("Austria comes back with the next generation of its log", || {
+    story.step("Austria rejoins with the next generation of its log", || {
         come_back(&story, &programs, &topology, &mut network, &founded)
     })?;
     network.stop_all()
 }
 
-/// Odd hubs to the south. Austria has an address in both halves.
+/// Assigns each hub to the north or south half. Austria has an address in both.
 fn divide(topology: &mut Topology) -> Result<()> {
     for (n, site) in topology.hubs.iter_mut().enumerate() {
         site.network = HALVES[usize::from(n > LUXEMBOURG && n % 2 == 1)].to_owned();
@@ -122,7 +121,7 @@ fn publish_twice(story: &Story, network: &mut Network<'_>, directory: &Path) -> 
     Ok(())
 }
 
-/// Restarts Luxembourg so that it dials the south, while the north dials it. Gives the evidence of all honest hubs.
+/// Restarts Luxembourg so that it dials the south, while the north dials it. Returns the evidence of all honest hubs.
 fn meet(
     story: &Story,
     programs: &Programs,
@@ -146,7 +145,7 @@ fn meet(
             _ => common = Some(found),
         }
     }
-    // From Luxembourg's first session on: it cannot have held both notes before.
+    // Measure from Luxembourg's first connection, the earliest time at which it could have both checkpoints.
     let met = logged(&topology.hubs[LUXEMBOURG], &["peer connected"], restarted)?;
     let mut took = Duration::ZERO;
     for n in honest(network) {
@@ -201,7 +200,7 @@ fn go_on(network: &mut Network<'_>, directory: &Path, evidence: &[EvidenceItem])
     Ok(())
 }
 
-/// By the recovery guide: one of the two nodes is stopped, the other asks the officers for a next generation.
+/// Follows the recovery guide: stops one node, and requests a new log generation for the other.
 fn come_back(
     story: &Story,
     programs: &Programs,
@@ -219,7 +218,7 @@ fn come_back(
     }
     let took = back.took.as_secs_f64();
     story.say(&format!(
-        "{took:.0} s after Austria asked for it, {} is signed, and everybody takes what it holds.",
+        "{took:.0} s after Austria's request, {} is signed and all hubs accept its objects.",
         back.origin
     ));
     Ok(())

@@ -80,7 +80,6 @@ impl Object {
     }
 }
 
-/// Runs the scenario in a new directory.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, 2, 3)?;
@@ -91,9 +90,9 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     network.wait_until_connected()?;
     let uuids = story
         .step("One command publishes a sample of each format", || share(&story, &mut network, directory, &SAMPLES))?;
-    story.step("Their TLP:RED parts reach the other hub in no way", || canary::check(&story, &network, &uuids))?;
+    story.step("Their TLP:RED parts never reach the other hub", || canary::check(&story, &network, &uuids))?;
     story.step("Any other file comes out byte for byte", || signed_file(&mut network, directory))?;
-    story.step("The corpus crosses", || corpus::cross(&story, &mut network))?;
+    story.step("The test corpus is delivered intact", || corpus::cross(&story, &mut network))?;
     if let Some(python) = std::env::var_os(rule_tools::PYTHON) {
         story
             .step("YARA-X and pySigma load the rule sets", || rule_tools::load(&story, &network, &python, directory))?;
@@ -107,7 +106,7 @@ fn publish(hub: Hub<'_>, files: &[PathBuf], options: &str) -> Result<Report> {
     arguments.extend(options.split_whitespace());
     let output = crate::process::run(hub.command(&arguments).args(files), &[0, 1, PENDING])?;
     serde_json::from_slice(&output.stdout)
-        .with_context(|| format!("it says {}", String::from_utf8_lossy(&output.stderr)))
+        .with_context(|| format!("unexpected output: {}", String::from_utf8_lossy(&output.stderr)))
 }
 
 /// Waits until the other hub has all that was released to it.
@@ -119,11 +118,11 @@ fn arrives(network: &mut Network<'_>, report: &Report) -> Result<()> {
 
 /// For the demo: the first hub shares a STIX bundle and an advisory.
 pub(super) fn demonstrate(story: &Story, network: &mut Network<'_>, directory: &Path) -> Result<()> {
-    story.say("One command takes both files and recognises them by content. Each is TLP:GREEN with one TLP:RED part.");
+    story.say("One command publishes both files and detects their formats. Each is TLP:GREEN with one TLP:RED part.");
     share(story, network, directory, &[STIX, CSAF]).map(drop)
 }
 
-/// Publishes samples with one command, and gives the UUIDs of their objects.
+/// Publishes samples with one command, and returns the UUIDs of their objects.
 fn share(story: &Story, network: &mut Network<'_>, directory: &Path, samples: &[Sample]) -> Result<Vec<String>> {
     let files = samples.iter().map(|sample| sample.write(directory)).collect::<Result<Vec<_>>>()?;
     let report = publish(network.hub(PUBLISHER), &files, "")?;
@@ -150,7 +149,7 @@ fn share(story: &Story, network: &mut Network<'_>, directory: &Path, samples: &[
         rows.push(vec![
             sample.name.to_owned(),
             sample.format.to_owned(),
-            format!("{} units go, {held} stay", shown.units.len()),
+            format!("{} units sent, {held} held back", shown.units.len()),
         ]);
     }
     story.table(&rows);
@@ -165,7 +164,7 @@ fn signed_file(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     std::fs::write(&file, &bytes)?;
     let refusal = network.hub(PUBLISHER).run(&["publish", &file.to_string_lossy()], &[1])?.stderr;
     let refusal = String::from_utf8_lossy(&refusal);
-    ensure!(refusal.contains("ZIP archive") && refusal.contains("--format file"), "it says {refusal}");
+    ensure!(refusal.contains("ZIP archive") && refusal.contains("--format file"), "unexpected output: {refusal}");
     let report = publish(network.hub(PUBLISHER), &[file], "--format file --label green --not-inspected")?;
     arrives(network, &report)?;
     let uuid = &report.objects.first().context("no object")?.uuid;

@@ -1,4 +1,4 @@
-//! What a classical TLS client gets from a hub: nothing.
+//! Checks that a hub rejects TLS clients without hybrid key exchange.
 
 use std::process::Command;
 
@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 use crate::process::output;
 use crate::topology::HubSite;
 
-/// What `openssl s_client` said when it was refused; `None` where there is no openssl.
+/// Returns the error from `openssl s_client`, or `None` if OpenSSL is not installed.
 pub(crate) fn classical_client_is_refused(site: &HubSite) -> Result<Option<String>> {
     let mut version = Command::new("openssl");
     let Ok(version) = output(version.arg("version")) else { return Ok(None) };

@@ -1,6 +1,7 @@
 //! An event of 200,000 attributes passes in, across three hops and out.
 //!
-//! Four hubs stand in a row, and each reaches its neighbours only. Memory is checked; time is told, for it depends on the machine.
+//! Four hubs form a line, each connected only to its neighbours. Memory is checked; time is only printed, as it depends on the
+//! machine.
 
 mod event;
 
@@ -22,7 +23,7 @@ use crate::{disk, figures, founding};
 const HUBS: usize = 4;
 const OFFICERS: usize = 3;
 const RESIDENT_MIB_MAX: u64 = 256;
-/// The shipped program has less resident code than this. An unoptimised one has several times as much, which says nothing about a hub.
+/// Upper bound on the resident code of a release build. More indicates a debug build, whose code is not counted.
 const SHIPPED_CODE_MIB_MAX: u64 = 64;
 const DEADLINE: Duration = Duration::from_secs(600);
 const ON_DEMAND: &str = "0s";
@@ -37,7 +38,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     servers.all[1].connect(&topology.hubs[HUBS - 1], ON_DEMAND)?;
     let mut network = story.step("Start four hubs in a row", || start(&programs, &topology))?;
     let ends = (Client::of(&network.hub(0))?, Client::of(&network.hub(HUBS - 1))?);
-    let runtime = Runtime::new().context("no threads for the clients")?;
+    let runtime = Runtime::new().context("cannot start the async runtime")?;
     let mut code = [0; HUBS];
     note_code(&network, &mut code);
     for (count, event) in (1..).zip([Event::Fetched, Event::Whole, Event::Redacted]) {
@@ -67,7 +68,7 @@ fn row(directory: &Path) -> Result<Topology> {
 }
 
 fn start<'a>(programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
-    // The ends of a row never hear a majority name the roster.
+    // The hubs at the ends have too few peers for a majority to confirm the roster.
     topology.hubs.iter().try_for_each(|site| disk::confirm_roster(&site.data()))?;
     let mut network = Network::start(programs, topology, Lifetime::Story)?;
     for n in 0..HUBS {
@@ -110,7 +111,7 @@ async fn push_and_pull(story: &Story, (first, last): &(Client, Client), event: E
     Ok(pulled)
 }
 
-/// Until a hub has received so many.
+/// Waits until hub `n` has received `count` events.
 fn wait_for_events(network: &mut Network<'_>, n: usize, count: u64) -> Result<()> {
     network.wait(
         n,
@@ -120,7 +121,7 @@ fn wait_for_events(network: &mut Network<'_>, n: usize, count: u64) -> Result<()
     )
 }
 
-/// Keeps each hub's most resident code: the kernel may evict code after the peak that included it.
+/// Tracks each hub's maximum resident code, because the kernel may evict code after the memory peak.
 fn note_code(network: &Network<'_>, most: &mut [u64; HUBS]) {
     for (n, most) in most.iter_mut().enumerate() {
         *most = network.pid(n).and_then(figures::code_mib).unwrap_or(0).max(*most);
@@ -134,7 +135,7 @@ fn check_memory(story: &Story, network: &Network<'_>, code: [u64; HUBS]) -> Resu
     }
     let peak = |(n, code)| Some(figures::peak_mib(network.pid(n)?)?.saturating_sub(code));
     let peaks: Option<Vec<u64>> = uncounted.into_iter().enumerate().map(peak).collect();
-    let peaks = peaks.context("the system does not tell a hub's memory")?;
+    let peaks = peaks.context("cannot read the hub's memory usage")?;
     let told: Vec<String> =
         network.hubs().zip(&peaks).map(|(hub, peak)| format!("{} {peak} MiB", hub.site.name)).collect();
     story.say(&format!("Most resident memory since the start: {}.", told.join(", ")));

@@ -1,4 +1,4 @@
-//! People and members without a log: whom to call at each hub, who may know it, and what an auditor sees of a hub that it never met.
+//! Duty contacts and members without a log: who may read contacts, and what an auditor can verify through another hub.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -20,14 +20,13 @@ const HUBS: usize = 4;
 const OFFICERS: usize = 3;
 /// Officers who have to agree.
 const QUORUM: usize = 2;
-/// How long a card may take to every hub: deliveries wait for a hub that was just started.
+/// Timeout for contacts to reach every hub, including one that has just started.
 const CARD_DEADLINE: Duration = Duration::from_secs(120);
 /// For the backup of openings that follows the end of a slot.
 const BACKUP_DEADLINE: Duration = Duration::from_secs(240);
-/// Lowest exit code of an audit that found a fault.
+/// Lowest exit code of an audit that failed verification.
 const FAULT_MIN: i32 = 20;
 
-/// Tells the story in a new directory.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let mut programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
@@ -46,12 +45,12 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let office = Office { programs: &programs, topology: &topology };
     let mut tale =
         Tale { network: &mut network, topology: &topology, office, consortium: &founded.consortium, version: 1 };
-    story.step("Each hub says whom to call", || tale.state_all(&story))?;
+    story.step("Each hub publishes its duty contacts", || tale.state_all(&story))?;
     story.step("New contacts destroy the old ones, also for a hub that was away", || tale.replace(&story))?;
     story.step("A coordinator and an auditor join without a log", || tale.admit(&story))?;
     story.step("A hub that is removed loses everybody's contacts", || tale.remove(&story))?;
-    story.step("Contacts stand nowhere in the clear", || tale.search_files(&story))?;
-    story.step("The auditor opens what a hub never showed", || tale.audit(&story, &clock))?;
+    story.step("No file contains contacts in plaintext", || tale.search_files(&story))?;
+    story.step("The auditor verifies a hub's decisions from another hub's bundle", || tale.audit(&story, &clock))?;
     network.stop_all()
 }
 
@@ -79,10 +78,11 @@ struct Contact {
     name: String,
 }
 
-/// Names by which hubs know each other's people, by country.
+/// The contact names that a hub knows, by country.
 fn names(hub: Hub<'_>) -> Result<Vec<(String, String)>> {
     let answer = hub.run(&["--json", "contacts"], &[0])?;
-    let contacts: Contacts = serde_json::from_slice(&answer.stdout).context("`cresset contacts` answers otherwise")?;
+    let contacts: Contacts =
+        serde_json::from_slice(&answer.stdout).context("unexpected output of `cresset contacts`")?;
     let of = |hub: HubContacts| hub.contacts.into_iter().map(move |contact| (hub.country.clone(), contact.name));
     Ok(contacts.hubs.into_iter().flat_map(of).collect())
 }
@@ -128,7 +128,7 @@ impl Tale<'_, '_> {
     fn state_all(&mut self, story: &Story) -> Result<()> {
         (0..HUBS).try_for_each(|n| self.state(n, 1))?;
         self.wait_for(&[0, 1, 2, 3], &[(0, 1), (1, 1), (2, 1), (3, 1)])?;
-        story.say("Each hub knows the people of all others.");
+        story.say("Each hub has the contacts of all others.");
         Ok(())
     }
 
@@ -142,12 +142,12 @@ impl Tale<'_, '_> {
         self.network.hub(1).run(&["contacts", "erase"], &[0])?;
         self.wait_for(&[0, 1, 2, 3], &[(0, 3), (2, 1), (3, 1)])?;
         story.say(
-            "The hub that was away heard of the newest only. One hub took its contacts back: nobody has them any more.",
+            "The offline hub received only the newest contacts. One hub erased its contacts, and no hub has them any more.",
         );
         Ok(())
     }
 
-    /// Makes the next version with these arguments and gives it to a hub.
+    /// Creates the next roster version with these arguments, and imports it at one hub.
     fn next(&mut self, arguments: &[&str]) -> Result<()> {
         let next = self.version + 1;
         let body = self.topology.root.join(format!("roster-{next}.body.cbor"));
@@ -197,7 +197,7 @@ impl Tale<'_, '_> {
         Ok(())
     }
 
-    /// Keys, request and approvals; gives the arguments that admit the member.
+    /// Generates a member's keys, request and approvals. Returns the arguments that add it to the roster.
     fn request(&self, name: &str, role: &str) -> Result<Vec<String>> {
         let directory = self.member(name);
         std::fs::create_dir(&directory)?;
@@ -225,10 +225,10 @@ impl Tale<'_, '_> {
         let country = self.topology.hubs[3].country.clone();
         self.next(&["--remove", &country])?;
         self.wait_for(&[0, 1, 2], &[(0, 3), (2, 1)])?;
-        // Nobody talks to it any more: its operators are told.
+        // The removed hub has no peers left, so import the roster by hand.
         self.network.hub(3).import_roster(&self.office.roster(self.version))?;
         self.wait_for(&[3], &[(3, 1)])?;
-        story.say("It keeps its own people only, and nobody keeps them.");
+        story.say("The removed hub keeps only its own contacts, and the others delete them.");
         Ok(())
     }
 
@@ -250,7 +250,7 @@ impl Tale<'_, '_> {
         self.network.wait(0, "a backup of its openings", BACKUP_DEADLINE, |hub| {
             Ok((hub.status()?.backed_up >= size).then_some(()))
         })?;
-        // The hub that was removed hears of no leaf any more.
+        // The removed hub receives no more leaves, so it would never converge.
         self.network.stop(3)?;
         self.network.wait_until_equal()?;
         let kept = self.topology.root.join("kept");
@@ -261,7 +261,7 @@ impl Tale<'_, '_> {
         open.arg("--member").arg(keyholder(&self.member("court"))).arg("--out").arg(&opened);
         run_program(self.office.with_chain(&mut open, self.version, self.consortium), &[0])?;
         let replay = audit::replay(self.office.programs, &[opened], self.consortium, None)?;
-        ensure!(replay.code < FAULT_MIN, "the audit says {}:{}", replay.verdict, replay.findings());
+        ensure!(replay.code < FAULT_MIN, "the audit verdict is {}:{}", replay.verdict, replay.findings());
         ensure!(replay.mentions(&uuid), "the audit knows nothing of the event");
         story.say(&format!(
             "{}: out of another hub's bundle, with every decision about the event evaluated again.{}",

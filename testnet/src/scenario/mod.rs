@@ -1,4 +1,4 @@
-//! Stories that run from nothing to their end.
+//! End-to-end scenarios, each on a new network.
 
 pub(crate) mod attachments;
 pub(crate) mod desk;

@@ -1,5 +1,5 @@
-//! The national side: PyMISP reads a running hub as its own organisation, as a cleared person, and as constituents. Each sees what
-//! the markings allow, and no trace of the rest. An analyst publishes, and another hub's analyst reads it; a corpus of events goes round.
+//! Tests the national API with real clients. Each kind of account must see exactly what the markings allow, and events must reach
+//! another hub intact.
 
 mod described;
 mod intelmq;
@@ -35,15 +35,14 @@ const GROUP: GroupPlan<'_> = GroupPlan { name: "Layers", members: &["AT", "LU"] 
 /// Small events beside the others, so that lists have pages.
 const SMALL_EVENTS: usize = 25;
 const ARRIVAL_DEADLINE: Duration = Duration::from_secs(60);
-/// Whose clients they are.
 const ORGANISATION: &str = "CERT Example";
 /// Python with PyMISP; `.ci/pymisp` makes it.
 const PYTHON: &str = "CRESSET_PYMISP";
 /// Python with schemathesis, where `make test-clients` asks for it: its calls take minutes.
 const SCHEMATHESIS: &str = "CRESSET_SCHEMATHESIS";
-/// Python with IntelMQ, likewise.
+/// Environment variable that names a Python with IntelMQ.
 const INTELMQ: &str = "CRESSET_INTELMQ";
-/// Python with PyMISP and OASIS's programs for STIX, likewise.
+/// Environment variable that names a Python with PyMISP and the OASIS STIX tools.
 const STIX: &str = "CRESSET_STIX";
 const READS: (&str, &str) = ("pymisp_reads.py", include_str!("../../clients/pymisp_reads.py"));
 const PUBLISHES: (&str, &str) = ("pymisp_publishes.py", include_str!("../../clients/pymisp_publishes.py"));
@@ -60,7 +59,6 @@ const READERS: [(&str, &str, &[&str]); 5] = [
     ("desk@shop.example", "--kind constituent", &["clear", "green"]),
 ];
 
-/// Tells the story in a new directory.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
@@ -73,7 +71,8 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         Ok(network)
     })?;
     let group = founded.group.context("the group was not founded")?;
-    let events = story.step("Austria publishes events of many layers", || publish(&network, directory, &group))?;
+    let events =
+        story.step("Austria publishes events with mixed TLP levels", || publish(&network, directory, &group))?;
     let luxembourg = network.hub(LUXEMBOURG);
     match python(PYTHON) {
         Some(python) => {
@@ -86,10 +85,10 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
             story.step("PyMISP works on events, and a server pushes some", || {
                 writes::tell(&story, &client, &network.hub(AUSTRIA))
             })?;
-            story.step("PyMISP reports what was seen", || {
+            story.step("PyMISP reports sightings", || {
                 sightings::tell(&story, &client, &network.hub(AUSTRIA), &events.layered)
             })?;
-            story.step("Events of many tools go round", || {
+            story.step("Events from many tools survive a round trip", || {
                 round_trip::compare(&story, &client, &network.hub(AUSTRIA))
             })?;
             story.step("PyMISP loads events with invalid fields", || {
@@ -110,7 +109,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         story.step("Programs of OASIS read STIX bundles", || stix::read(&story, &client, &events))?;
     }
     if let Some(python) = python(SCHEMATHESIS) {
-        story.step("Whatever the API's description allows is tried", || {
+        story.step("Schemathesis tests the API against its OpenAPI description", || {
             described::call(&story, &python, &luxembourg, directory)
         })?;
     }
@@ -158,7 +157,7 @@ fn python(variable: &str) -> Option<PathBuf> {
 }
 
 impl Client<'_> {
-    /// Runs a program with a plan; where the hub is and its certificate are added.
+    /// Runs a script with `plan` as its input, after adding the hub's URL and certificate.
     fn run<T: DeserializeOwned>(&self, (name, program): (&str, &str), mut plan: Value) -> Result<T> {
         (plan["url"], plan["ca"]) = national_side(&self.hub);
         let file = self.directory.join(name);
@@ -166,11 +165,11 @@ impl Client<'_> {
         std::fs::write(&file, program)?;
         std::fs::write(&plan_file, serde_json::to_vec_pretty(&plan)?)?;
         let output = run_program(Command::new(&self.python).arg(&file).arg(&plan_file), &[0])?;
-        serde_json::from_slice(&output.stdout).context("the client did not say what it did")
+        serde_json::from_slice(&output.stdout).context("unexpected output from the client script")
     }
 }
 
-/// Where the national side of a hub is, and the certificate to pin.
+/// The URL of a hub's national API, and the certificate to pin.
 fn national_side(hub: &Hub<'_>) -> (Value, Value) {
     let port = hub.site.national_port;
     let certificate = hub.site.data().join("national/certificate.pem");
@@ -216,7 +215,7 @@ struct Arrived {
     seconds: f64,
 }
 
-/// The recorded event is published here first, so that the calls are about something.
+/// Replays a real MISP server's pull, after publishing the event that it refers to.
 fn pull(story: &Story, client: &Client<'_>) -> Result<()> {
     let folder = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default();
     let transcript = folder.join(TRANSCRIPT);
@@ -231,7 +230,7 @@ fn pull(story: &Story, client: &Client<'_>) -> Result<()> {
     let added = add_account(&client.hub, "pull@hub.example", "--kind organisation")?;
     let done: Repeated = client.run(PULLS, json!({ "key": added.key, "transcript": transcript }))?;
     story.say(&format!(
-        "{} calls of a real MISP 2.5 repeated: the answers have the shapes that it knows.",
+        "Replayed {} calls of a real MISP 2.5: all responses have the expected structure.",
         done.repeated
     ));
     Ok(())
@@ -253,7 +252,7 @@ struct Added {
     key: String,
 }
 
-/// Adds an account; gives what the client has to know of it.
+/// Adds an account, and returns its description for the client script.
 fn account(hub: &Hub<'_>, name: &str, options: &str, sees: &[&str]) -> Result<Value> {
     let added = add_account(hub, name, options)?;
     let sees_secret = sees.contains(&"strict");
@@ -284,7 +283,7 @@ fn add_account_of(hub: &Hub<'_>, organisation: &str, name: &str, options: &str) 
     serde_json::from_slice(&output.stdout).context("no key for the account")
 }
 
-/// Counts what this machine cannot do; an error where `CRESSET_REQUIRE` lists it.
+/// Records a skipped check, or fails if `CRESSET_REQUIRE` lists the requirement.
 fn skipped(what: &str, requirement: &str) -> Result<()> {
     crate::skip::skip("scenario national", what, requirement)
 }

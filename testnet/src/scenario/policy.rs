@@ -22,12 +22,12 @@ const OFFICERS: usize = 3;
 const AUSTRIA: usize = 0;
 /// The hub that the officers give their bundle to.
 const LUXEMBOURG: usize = 1;
-/// The hub that the national policy leaves alone.
+/// The hub that the national policy does not affect.
 const FRANCE: usize = 3;
 const DEADLINE: Duration = Duration::from_secs(60);
-/// Where the events begin that are published behind the audit: more than there are before.
+/// First event number after the audit, chosen above all earlier ones.
 const AFTER_THE_AUDIT: usize = 1_000;
-/// Lowest exit code of an audit that found a fault.
+/// Lowest exit code of an audit that failed verification.
 const FAULT_MIN: i32 = 20;
 
 const AGREED: &str = r#"@id("not-to-estonia")
@@ -41,13 +41,12 @@ const NATIONAL: &str = r#"@id("not-to-luxembourg")
 forbid (principal, action == Action::"release", resource)
 when { principal.country == "LU" };
 "#;
-/// What a tired operator writes: it would release more.
+/// A national policy that tries to widen sharing, and must be rejected.
 const WIDENING: &str = r#"@id("everything-to-all")
 @words("share more")
 permit (principal, action == Action::"release", resource);
 "#;
 
-/// Tells the story in a new directory.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
@@ -106,7 +105,7 @@ impl Tale<'_, '_> {
         self.network.hub(LUXEMBOURG).import_roster(&bundle)?;
         self.wait_for(&["FR", "LU"])?;
         story.say(
-            "Without the bundle that the new roster names nothing leaves. One hub was given it; the others fetched it.",
+            "Nothing is released without the policy bundle that the new roster names. One hub imported it, and the others fetched it.",
         );
         Ok(())
     }
@@ -121,12 +120,11 @@ impl Tale<'_, '_> {
         self.network.stop(AUSTRIA)?;
         self.network.restart(AUSTRIA)?;
         self.wait_for(&["FR"])?;
-        // A change of policy is a leaf, and the log takes it once the peers have confirmed where it ends.
+        // A policy change is logged, so it must wait for the start-up check.
         self.network.wait_until_connected()?;
         self.order("rollback", None, &[0])?;
         ensure!(self.recipients()? == ["FR", "LU"], "the national policy is still in force");
-        story
-            .say("It counts at once and after a restart. One that would release more is refused, and changes nothing.");
+        story.say("The policy applies at once and survives a restart. A policy that would release more is rejected.");
         Ok(())
     }
 
@@ -145,7 +143,7 @@ impl Tale<'_, '_> {
         self.network.kill(AUSTRIA)?;
         disk::restore(&yesterday, &database)?;
         self.network.restart(AUSTRIA)?;
-        // What it takes before its log is back it decides under the old policy.
+        // A publish accepted before the log is recovered is first evaluated under the old policy.
         let (early, file) = self.event()?;
         let taken = matches!(
             self.network.hub(AUSTRIA).try_publish(&file, &["--lane", "urgent"])?,
@@ -168,12 +166,12 @@ impl Tale<'_, '_> {
             ensure!(there.is_none(), "Luxembourg has what the national policy holds");
         }
         story.say(
-            "Its log comes back and names the policy, whose text is lost: nothing leaves until it is adopted again.",
+            "The recovered log names a policy whose text is lost, so nothing is released until it is adopted again.",
         );
         story.say(if taken {
-            "What the old disk had taken meanwhile was decided anew: Luxembourg did not get it."
+            "The event accepted during recovery was evaluated again, and Luxembourg did not receive it."
         } else {
-            "The old disk took nothing meanwhile."
+            "No event was accepted during recovery."
         });
         Ok(())
     }
@@ -191,7 +189,7 @@ impl Tale<'_, '_> {
         Ok(countries(published))
     }
 
-    /// Waits until an event is released, and insists on who gets it.
+    /// Waits until an event is released, and checks its recipients.
     fn wait_for(&mut self, expected: &[&str]) -> Result<()> {
         let (_, file) = self.event()?;
         let published = self.network.wait(AUSTRIA, "to release again", DEADLINE, |hub| {
@@ -217,7 +215,7 @@ impl Tale<'_, '_> {
     }
 }
 
-/// Who gets something, in alphabetical order.
+/// The recipient countries, sorted.
 fn countries(published: Published) -> Vec<String> {
     let hubs = published.objects.into_iter().flat_map(|object| object.hubs);
     let mut countries: Vec<String> = hubs.filter(|hub| !hub.released.is_empty()).map(|hub| hub.country).collect();

@@ -64,7 +64,6 @@ forbid (principal, action in [Action::"serve", Action::"export"], resource)
 when { resource.kind == "victim-notification" && !principal.own };
 "#;
 
-/// Runs the scenario in a new directory.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;

@@ -1,19 +1,19 @@
-//! A publish answer for people: what each hub gets, and which rule held what back.
+//! Prints a publish result: what each hub gets, and which rules withheld the rest.
 
 use std::collections::BTreeMap;
 
 use crate::answers::{HubRelease, PublishedObject, Unit};
 use crate::story::Story;
 
-/// Labels of units named in one row; more are counted.
+/// Maximum number of unit labels listed in a row.
 const LABELS_SHOWN: usize = 5;
 
-/// Tells what each hub gets and does not get. `name` gives a country's name.
+/// Prints the released and withheld units for each hub. `name` maps a country code to its name.
 pub(crate) fn tell(story: &Story, object: &PublishedObject, name: &dyn Fn(&str) -> String) {
     for hub in &object.hubs {
         let way = match hub.carrier.as_str() {
-            "direct" => "by direct delivery, no other hub carries it",
-            "audience" => "in an envelope that only its audience opens",
+            "direct" => "delivered directly, never relayed",
+            "audience" => "encrypted for its recipients only",
             _ => "nothing is sent",
         };
         let released = hub.released.len();
@@ -24,7 +24,7 @@ pub(crate) fn tell(story: &Story, object: &PublishedObject, name: &dyn Fn(&str) 
     }
 }
 
-/// One row per rule: how many units it held, its name, its words and what they were.
+/// One row per rule, with its name, its explanation and the units that it withheld.
 fn held_rows(hub: &HubRelease) -> Vec<Vec<String>> {
     let mut rules: BTreeMap<(&str, &str), Vec<&Unit>> = BTreeMap::new();
     for held in &hub.held {
@@ -47,7 +47,7 @@ fn tally(units: &[Unit]) -> String {
     if parts.is_empty() { "nothing".to_owned() } else { parts.join(", ") }
 }
 
-/// What units are, without their values: each label once.
+/// Summarises units by label, without their values.
 fn labels(units: &[&Unit]) -> String {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for unit in units {
@@ -64,7 +64,7 @@ fn labels(units: &[&Unit]) -> String {
     shown.join(", ")
 }
 
-/// `tag tag` and `other sharing-group` say a word too many.
+/// Drops the redundant first word of labels such as `tag tag` and `other sharing-group`.
 fn short(label: &str) -> &str {
     match label.split_once(' ') {
         Some((kind, name)) if kind == name || kind == "other" => name,

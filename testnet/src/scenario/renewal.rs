@@ -1,5 +1,4 @@
-//! Every key of a hub changes while it publishes, one kind after the other, and then its token; then the issuing CA is away when all
-//! certificates are due.
+//! Rotates every key and then the token of a publishing hub, and takes the issuing CA offline while certificates are due.
 
 mod new_token;
 
@@ -28,20 +27,20 @@ const OFFICERS: usize = 3;
 const AUSTRIA: usize = 0;
 /// The hub that gets each roster first, and hands it on.
 const LUXEMBOURG: usize = 1;
-/// When new log keys take over, from the roster on.
+/// Delay between the new roster and the switch to the new log keys.
 const CHANGEOVER: &str = "20s";
 const CHANGE_DEADLINE: Duration = Duration::from_secs(180);
 /// Acknowledged objects before the first and after each change.
 const OBJECTS_BESIDE: usize = 20;
 /// Objects that are looked for at each hub; the leaves of all are compared.
 const SEARCHES: usize = 20;
-/// Lowest exit code of an audit that found a fault.
+/// Lowest exit code of an audit that failed verification.
 const FAULT_MIN: i32 = 20;
 /// Certificates live 90 days and are renewed at 60: the issuing CA is away from two days before to six days after that.
 const AWAY_FROM: i64 = 58;
 const AWAY_DAYS: i64 = 8;
 
-/// Kinds of keys in the order of their change, and what the hub's log file says once the old ones have had their time.
+/// The kinds of key in rotation order, each with the log message that marks the end of its rotation.
 const CHANGES: [(&str, &str); 4] = [
     ("log", "old log keys are destroyed"),
     ("encryption", "key-epoch/encryption"),
@@ -52,7 +51,6 @@ const TLS_KEY_DESTROYED: &str = "the former TLS key is destroyed";
 const IN_USE: &str = "the certificate is in use";
 const NEW_CERTIFICATE: &str = "the issuing desk gave a new certificate";
 
-/// Tells the story in a new directory.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let mut programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
@@ -67,7 +65,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         network.wait_until_connected()?;
         Ok(network)
     })?;
-    let runtime = tokio::runtime::Runtime::new().context("no runtime")?;
+    let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
 
     let mut heard = story.step("Austria publishes, and its keys change", || {
         let clients = Clients::start(runtime.handle(), &topology.hubs[AUSTRIA], "renewal", Box::new(|| 0));
@@ -101,7 +99,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     network.stop_all()
 }
 
-/// The officers and the issuing desk.
+/// The officers and the issuing service.
 struct Office<'a> {
     programs: &'a Programs,
     topology: &'a Topology,
@@ -134,7 +132,7 @@ impl<'a> Office<'a> {
         wait_for_words(network, AUSTRIA, sign, before + 1)
     }
 
-    /// A request of the new key that names no other, once its certificate was taken up for the given time.
+    /// Retires the old TLS key with a request that lists only the new one, once the new certificate is in use.
     fn drop_old_tls_key(&mut self, network: &mut Network<'_>, in_use: usize) -> Result<()> {
         let before = said(&network.hub(AUSTRIA), TLS_KEY_DESTROYED)?;
         let request = self.topology.hubs[AUSTRIA].directory.join("tls-only.renewal.cbor");
@@ -170,19 +168,22 @@ impl<'a> Office<'a> {
         network.hub(LUXEMBOURG).import_roster(&chain)
     }
 
-    /// Days pass; each of them objects are published and every hub is connected.
+    /// Advances the clock day by day with the issuing service stopped. Hubs must stay connected and keep publishing.
     fn be_away(&mut self, network: &mut Network<'_>, clock: &ShiftedClock, clients: &Clients) -> Result<()> {
         let known: Vec<usize> = network.hubs().map(|hub| said(&hub, NEW_CERTIFICATE)).collect::<Result<_>>()?;
         clock.set_ahead(AWAY_FROM)?;
         more_objects(clients)?;
-        self.desk.take().context("the desk is closed")?.stop()?;
+        self.desk.take().context("the issuing service is not running")?.stop()?;
         for day in 1..=AWAY_DAYS {
             clock.set_ahead(AWAY_FROM + day)?;
             more_objects(clients)?;
             network.wait_until_connected()?;
         }
         for (n, known) in known.iter().enumerate() {
-            ensure!(said(&network.hub(n), NEW_CERTIFICATE)? == *known, "a certificate came from a desk that is closed");
+            ensure!(
+                said(&network.hub(n), NEW_CERTIFICATE)? == *known,
+                "a certificate was issued while the issuing service was stopped"
+            );
         }
         self.open_desk()?;
         (0..HUBS).try_for_each(|n| wait_for_words(network, n, NEW_CERTIFICATE, known[n] + 1))?;
@@ -199,7 +200,7 @@ fn wait_for_words(network: &mut Network<'_>, n: usize, words: &str, times: usize
     network.wait(n, &format!("`{words}`"), CHANGE_DEADLINE, |hub| Ok((said(&hub, words)? >= times).then_some(())))
 }
 
-/// How often a hub's log file has these words.
+/// Counts the occurrences of `words` in a hub's service log.
 fn said(hub: &Hub<'_>, words: &str) -> Result<usize> {
     Ok(std::fs::read_to_string(hub.site.log())?.matches(words).count())
 }
@@ -221,7 +222,7 @@ fn undisturbed(story: &Story, heard: Heard) -> Result<Heard> {
     Ok(heard)
 }
 
-/// Insists that every hub holds every leaf of what was acknowledged.
+/// Checks that every hub has every acknowledged leaf.
 pub(super) fn check(story: &Story, network: &mut Network<'_>, heard: &Heard) -> Result<()> {
     network.wait_until_equal()?;
     for hub in network.hubs() {
@@ -256,7 +257,7 @@ pub(super) fn replay(
         bundles.push(bundle);
     }
     let replay = audit::replay(programs, &bundles, &founded.consortium, None)?;
-    ensure!(replay.code < FAULT_MIN, "the audit says {}:{}", replay.verdict, replay.findings());
+    ensure!(replay.code < FAULT_MIN, "the audit verdict is {}:{}", replay.verdict, replay.findings());
     story.say(&format!("{}: every signature verifies under the keys of its time.", replay.verdict));
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! Five hubs, each with its national MISP both ways, and links between neighbouring MISPs beside them: an event can reach a server on many
-//! ways. Each arrives everywhere, once, and then there is silence.
+//! Five hubs, each synchronised with a MISP server, and the servers linked in a ring. Every event must arrive everywhere exactly
+//! once, without loops.
 
 mod clients;
 
@@ -27,10 +27,9 @@ const EVENTS: usize = 4;
 const ARRIVAL_DEADLINE: Duration = Duration::from_secs(180);
 /// Rounds of every hub during which nothing may happen.
 const QUIET_ROUNDS: usize = 5;
-/// What a server is asked in each round while nothing changes.
+/// The call and status that an idle polling round produces.
 const UNCHANGED: &str = "/events/index 304";
 
-/// Tells the story in a new directory.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
@@ -101,13 +100,13 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         Ok(uuid)
     })?;
     story.step("Silence", || silence(&story, &network, &servers))?;
-    story.step("Austria's hub starts again, and publishes and gives nothing twice", || {
+    story.step("Austria's hub restarts without sending anything twice", || {
         network.stop(0)?;
         network.restart(0)?;
         network.wait_until_connected()?;
         silence(&story, &network, &servers)
     })?;
-    story.step("What is for one organisation stayed there", || {
+    story.step("Events restricted to one organisation stayed there", || {
         let holders = servers.all.iter().map(|misp| misp.event(&addressed).is_some());
         ensure!(holders.eq([true, true, false, false, false]), "an addressed event is somewhere else");
         for (country, misp) in countries.iter().zip(&servers.all) {
@@ -116,7 +115,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         }
         Ok(())
     })?;
-    story.step("What a sensor in Luxembourg sees is heard once everywhere", || {
+    story.step("A sighting from Luxembourg arrives everywhere once", || {
         let (uuid, event) = event("AT", "0");
         let sighting = json!({
             "uuid": fixture::uuid_of("sighting"), "attribute_uuid": event["Event"]["Attribute"][0]["uuid"], "date_sighting": "1790000500",
@@ -140,7 +139,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     network.stop_all()
 }
 
-/// An attribute becomes TLP:RED, then the other one is deleted: no other server has what they say any more.
+/// Makes one attribute TLP:RED and deletes the other, then checks that both disappear from the other servers.
 fn take_back(
     servers: &Servers,
     uuid: &str,
@@ -173,7 +172,6 @@ fn take_back(
     gone(first, &first["value"])
 }
 
-/// An element with other fields.
 fn merge(mut element: Value, fields: Value) -> Value {
     for (key, value) in fields.as_object().into_iter().flatten() {
         element[key] = value.clone();
@@ -215,7 +213,7 @@ fn arrives(misp: &Misp, uuid: &str) -> Result<()> {
     eventually(&format!("{uuid} at {}", misp.url), ARRIVAL_DEADLINE, || Ok(misp.event(uuid).map(drop)))
 }
 
-/// Calls of the servers and objects of the hubs, without the questions whether anything changed.
+/// A snapshot of server call counts and hub object counts, excluding routine polls.
 #[derive(Debug, PartialEq, Eq)]
 struct Picture {
     calls: Vec<BTreeMap<(&'static str, String), usize>>,
@@ -255,18 +253,18 @@ fn quiet(network: &Network<'_>, servers: &Servers) -> Result<()> {
         })?;
         let after = picture(network, servers)?;
         if after != before {
-            bail!("something still moves: {before:?} became {after:?}");
+            bail!("the network is not idle: {before:?} became {after:?}");
         }
         Ok(Some(()))
     })
 }
 
-/// Waits for silence, then counts what there is.
+/// Waits until the network is idle, then checks the event counts.
 fn silence(story: &Story, network: &Network<'_>, servers: &Servers) -> Result<()> {
     quiet(network, servers)?;
     let all = HUBS * EVENTS + 1;
     let found = picture(network, servers)?;
-    // Of the first country two events and three versions more, and one version more of the second.
+    // The first hub published two extra events and three extra versions, the second one extra version.
     let expected = [EVENTS + 5, EVENTS + 1, EVENTS, EVENTS, EVENTS];
     ensure!(found.published == expected, "hubs published {:?} versions, not {expected:?}", found.published);
     for (n, misp) in servers.all.iter().enumerate() {

@@ -1,5 +1,5 @@
-//! A hub's token hangs, fails, is pulled out, lies and crashes while the hub publishes: it signs again within seconds, nothing wrong
-//! leaves it, and nothing acknowledged is lost.
+//! Injects token failures while a hub publishes. The hub must resume signing, send no invalid signature, and lose nothing
+//! acknowledged.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use crate::story::Story;
 use crate::topology::{HubSite, Topology};
 use crate::torture::clients::Clients;
 
-/// Stands before the real module; see there.
+/// Source of a PKCS#11 proxy module that injects the failures.
 const SHIM: &str = include_str!("../../shim/failing_token.c");
 const HUBS: usize = 3;
 const OFFICERS: usize = 3;
@@ -25,14 +25,14 @@ const OFFICERS: usize = 3;
 const AUSTRIA: usize = 0;
 /// How soon after the end of a fault the next head should be signed. It is printed, not asserted: machines differ.
 const RECOVERY_TARGET_S: u64 = 5;
-/// How long is waited before the story ends without one.
+/// Timeout for signing to resume.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Acknowledged objects before the first and after the last fault.
 const OBJECTS_BESIDE: usize = 20;
-/// What a hub says of a peer that sends what does not verify.
+/// The log message for a peer that sent invalid data.
 const ACCUSATION: &str = "a peer broke the protocol";
 
-/// A word for the shim, what it is to people, and how long it lasts; what happens at once has no length.
+/// A token failure: its keyword for the shim, its description, and its duration (zero if instantaneous).
 struct Fault {
     word: &'static str,
     title: &'static str,
@@ -49,7 +49,6 @@ const FAULTS: [Fault; 7] = [
     Fault { word: "hang", title: "no call returns", lasts: Duration::from_secs(30) },
 ];
 
-/// Tells the story in a new directory.
 pub(crate) fn run(directory: &Path, rounds: usize) -> Result<()> {
     let programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
@@ -64,7 +63,7 @@ pub(crate) fn run(directory: &Path, rounds: usize) -> Result<()> {
     })?;
     let heard =
         story.step(&format!("Austria publishes, and its token fails {} times", rounds * FAULTS.len()), || {
-            let runtime = tokio::runtime::Runtime::new().context("no runtime")?;
+            let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
             let clients = Clients::start(runtime.handle(), &topology.hubs[AUSTRIA], "faults", Box::new(|| 0));
             clients.wait("the first objects", PATIENCE, |heard| heard.promises.len() >= OBJECTS_BESIDE)?;
             let mut rows = vec![["fault", "lasted", "signs again after"].map(str::to_owned).to_vec()];
@@ -132,11 +131,11 @@ impl FailingToken {
         Ok(Self { fault: directory.join("fault") })
     }
 
-    /// Lets the token fail, and gives how long after the end of it the hub signs again.
+    /// Injects a failure, and returns the time from its end until the hub signs again.
     fn suffer(&self, fault: &Fault, network: &mut Network<'_>) -> Result<Duration> {
         let peers = network.hub(AUSTRIA).status()?.peers;
         let began = Instant::now();
-        // Renamed into place: a call that reads half a word would miss it.
+        // Rename atomically, so that the shim never reads a partial keyword.
         let draft = self.fault.with_extension("draft");
         std::fs::write(&draft, fault.word)?;
         std::fs::rename(&draft, &self.fault)?;

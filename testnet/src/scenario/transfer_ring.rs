@@ -1,4 +1,4 @@
-//! Three consortia, each with a bridge to both others: every object has two ways to each, and could circle for ever.
+//! Three fully bridged consortia. Every object has two routes to each of them, and must not loop.
 
 use std::path::Path;
 use std::time::Duration;
@@ -16,14 +16,13 @@ const SIDES: [(&str, [&str; 2]); 3] = [("west", ["AT", "LU"]), ("north", ["FI", 
 /// A bridge writes a file within five seconds of a change.
 const SILENCE: Duration = Duration::from_secs(6);
 
-/// Runs the scenario in a new directory.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let lay_out = |(name, countries): &(&str, [&str; 2])| consortium::lay_out(directory, name, countries);
     let topologies = SIDES.iter().map(lay_out).collect::<Result<Vec<_>>>()?;
     let story = Story::new();
     println!("Three consortia in a ring of bridges, with a transfer in each direction.");
-    let mut sides = story.step("Found three consortia", || {
+    let mut sides = story.step("Create three consortia", || {
         let start = |((name, _), topology)| Consortium::start(name, &programs, topology);
         SIDES.into_iter().zip(&topologies).map(start).collect::<Result<Vec<_>>>()
     })?;
@@ -64,7 +63,7 @@ fn links<'s, 'a>(sides: &'s [Consortium<'a>]) -> impl Iterator<Item = (&'s Conso
     sides.iter().flat_map(move |from| sides.iter().filter(move |to| to.name != from.name).map(move |to| (from, to)))
 }
 
-/// Each link has carried its sender's own event and withdrawal and nothing else, then nothing happens, and each hub has one copy.
+/// Checks that each link carried only its sender's own objects, that traffic then stops, and that each hub has one copy.
 fn falls_silent(story: &Story, sides: &[Consortium<'_>], uuids: &[String], withdrew: Option<&str>) -> Result<()> {
     let last_files = || {
         let last_file = |(from, to): (&Consortium<'_>, &Consortium<'_>)| {

@@ -1,5 +1,4 @@
-//! A rolling upgrade: three hubs move to the current programs one by one while all of them publish. Then the hubs that each frozen
-//! release stored go on with the current programs.
+//! A rolling upgrade of three publishing hubs, followed by running the current programs on each frozen release's data.
 
 mod partners;
 mod stored;
@@ -33,7 +32,7 @@ const ATTEMPTS_MAX: usize = 2_000;
 const PUBLISH_PAUSE: Duration = Duration::from_millis(200);
 const DEADLINE: Duration = Duration::from_secs(120);
 
-/// What one hub's client was promised.
+/// The publishes that one hub acknowledged.
 #[derive(Default)]
 struct Load {
     promises: Promises,
@@ -83,10 +82,10 @@ pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -
     })?;
     story.step("Nothing acknowledged is lost", || check(&story, &mut network, &loads))?;
     let until = jiff::Timestamp::now().as_second().unsigned_abs();
-    // The upgraded hubs need a minute to confirm each other's logs, which these steps fill.
+    // Run these steps during the minute that the upgraded hubs need to confirm each other's logs.
     for release in &releases {
         let name = release.file_name().unwrap_or_default();
-        story.step(&format!("The current programs go on with what release {} stored", name.display()), || {
+        story.step(&format!("The current programs run on the data of release {}", name.display()), || {
             stored::go_on(&story, &current, release, &directory.join(name))
         })?;
     }
@@ -110,7 +109,7 @@ fn frozen_releases(named: Option<&Path>) -> Result<Vec<PathBuf>> {
     release::frozen_in(named.unwrap_or(Path::new(RELEASES)))
 }
 
-/// An earlier release has held it for its unknown format. The manual says to release it after the upgrade.
+/// Releases an object that an older version held for its unknown format, as the upgrade guide instructs.
 fn release_if_held(hub: Hub<'_>, uuid: &str) -> Result<()> {
     let queue: Value = hub.ask(&["review", "list"])?;
     let cases = queue["cases"].as_array().into_iter().flatten();
@@ -126,7 +125,7 @@ fn replace_programs<'a>(network: &mut Network<'a>, n: usize, programs: &'a Progr
     network.restart(n)
 }
 
-/// The first hub that is upgraded adds the recording for the others. Returns its UUID, too.
+/// Upgrades the hubs under load. The first one upgraded adds an attachment, whose UUID is returned too.
 fn upgrade_under_load<'a>(
     story: &Story,
     network: &mut Network<'a>,

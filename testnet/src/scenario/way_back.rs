@@ -1,5 +1,4 @@
-//! What the recovery guide says after a fork: the hub asks for the next generation of its log, the officers list it, any hub
-//! imports their roster, and the forked hub goes on by itself.
+//! Recovery from a fork, as in the guide: the hub requests a new log generation, and the officers add it to the roster.
 
 use std::time::{Duration, Instant};
 
@@ -13,11 +12,10 @@ use crate::topology::Topology;
 /// How long a roster may take to reach the hub, and the hub to start anew with it.
 const DEADLINE: Duration = Duration::from_secs(120);
 
-/// A hub that writes its log's next generation.
+/// The result of recovering from a fork.
 pub(super) struct Back {
-    /// Its new log.
     pub(super) origin: String,
-    /// Since the next generation was asked for.
+    /// Time since the request.
     pub(super) took: Duration,
 }
 

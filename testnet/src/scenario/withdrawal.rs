@@ -27,7 +27,7 @@ const RESTORED: usize = 2;
 const HUBS: usize = 3;
 const OFFICERS: usize = 3;
 const DEADLINE: Duration = Duration::from_secs(60);
-/// What a hub allows one account. It delays each "not found", so asking in turn would mostly wait.
+/// The per-account limit. Sequential requests would be slow, because the hub delays each 404.
 const CONCURRENT_REQUESTS: usize = 3;
 /// In the title and in both values of the event.
 const CANARY: &str = "canary-erika";
@@ -36,11 +36,10 @@ const RED_VALUE: &str = "red.canary-erika.example.org";
 /// Exit codes of a replay below this one are clean: WITNESSED, SIGNED-ONLY and STALE.
 const INCOMPLETE: i32 = 12;
 
-/// Tells the story in a new directory.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let mut programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
-    // Without a C compiler the story goes by the machine's clock.
+    // Without a C compiler, fall back to the real clock.
     programs.clock = ShiftedClock::early_in_a_slot(directory).ok();
     let story = Story::new();
     println!("Personal data is withdrawn from three hubs; one is away, and two are restored from older backups.");
@@ -118,7 +117,10 @@ impl Run<'_> {
 
     fn come_back(&mut self) -> Result<()> {
         self.network.restart(AWAY)?;
-        ensure!(self.network.hub(AWAY).show(&self.uuid)?.is_none(), "its first answer has the event");
+        ensure!(
+            self.network.hub(AWAY).show(&self.uuid)?.is_none(),
+            "the hub served the withdrawn event after starting"
+        );
         self.is_gone(AWAY)?;
         self.network
             .hub(AWAY)
@@ -137,14 +139,14 @@ impl Run<'_> {
         disk::remove(&hub.site.data())?;
         hub.run(&["restore", backup.to_str().context("invalid path")?, "--consortium", &self.consortium], &[0])?;
         self.network.restart(n)?;
-        ensure!(hub.show(&self.uuid)?.is_none(), "its first answer has the event");
+        ensure!(hub.show(&self.uuid)?.is_none(), "the restored hub served the withdrawn event");
         self.is_gone(n)?;
         self.network.stop(n)?;
         hub.recover()?;
         self.network.restart(n)?;
         self.network.wait_until_connected()?;
         if n == OWNER {
-            // Its ERASE leaves have destroyed its copy again.
+            // The owner has erased its copy again because of the ERASE leaves in its log.
             hub.run(&["legal-hold", "add", &self.uuid, "--ground", "too late"], &[NOT_FOUND])?;
         } else {
             confirm(&mut self.network, n, &self.uuid)?;
@@ -157,7 +159,7 @@ impl Run<'_> {
         self.network.wait_until_equal()?;
         self.network.hubs().zip(&bundles).try_for_each(|(hub, bundle)| hub.export(bundle).map(drop))?;
         let replay = audit::replay(programs, &bundles, &self.consortium, None)?;
-        ensure!(replay.code < INCOMPLETE, "the audit is {}:{}", replay.verdict, replay.findings());
+        ensure!(replay.code < INCOMPLETE, "the audit verdict is {}:{}", replay.verdict, replay.findings());
         let ask = |question: &[&str]| {
             let answer = audit::ask(programs, &bundles, &self.consortium, question)?;
             println!("    $ cresset-audit {} BUNDLES", question.join(" "));
@@ -171,7 +173,10 @@ impl Run<'_> {
         );
         let given = ask(&["releases", "--from", "AT", "--to", "EE"])?;
         ensure!(given.contains(&self.uuid) && given.contains(&self.held), "a release is missing");
-        ensure!(!ask(&["releases", "--tlp", "red", "--unnamed"])?.contains(&self.uuid), "TLP:RED went astray");
+        ensure!(
+            !ask(&["releases", "--tlp", "red", "--unnamed"])?.contains(&self.uuid),
+            "TLP:RED reached a hub that was not named"
+        );
         Ok(())
     }
 
@@ -221,7 +226,7 @@ impl Run<'_> {
     }
 }
 
-/// The body of the response, whatever its status, once the rate limit lets the request in.
+/// Returns the response body for any status, retrying while rate-limited.
 async fn ask(client: &Client, method: Method, target: &str) -> Result<Vec<u8>> {
     loop {
         let body = if method == Method::POST { "{}" } else { "" };

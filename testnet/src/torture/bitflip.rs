@@ -1,5 +1,5 @@
-//! Bit rot: bytes of a stopped hub's database change. It never shows anything else than what was published, `cresset log fsck
-//! --repair` and its peers bring everything back, or for what no peer has, a backup; and it signs on.
+//! Corrupts a stopped hub's database. The hub must never serve wrong data, and must recover through `cresset log fsck --repair`,
+//! its peers and, if needed, a backup.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -19,7 +19,7 @@ use crate::process::Lifetime;
 use crate::sim::SeededRandom;
 use crate::story::Story;
 
-/// The hub whose disk rots, and one whose objects it holds, too.
+/// The hub whose database is corrupted, and a peer whose objects it stores.
 const VICTIM: usize = 0;
 const NEIGHBOUR: usize = 1;
 /// Bytes that change in a round.
@@ -29,22 +29,22 @@ const OBJECTS: usize = 30;
 const PUBLISH_DEADLINE: Duration = Duration::from_secs(60);
 /// How long everything may take to come back from peers.
 const BACK_DEADLINE: Duration = Duration::from_secs(120);
-/// What a hub that does not start on a damaged database has to say.
+/// The hint that a hub must log if a damaged database prevents it from starting.
 const ADVICE: &str = "cresset log fsck";
 
 #[derive(Serialize, Deserialize)]
 struct Round {
-    /// File and offset of each.
+    /// File and offset of each corrupted byte.
     flips: Vec<String>,
     /// Published by the hub itself, and by its neighbour.
     own: Heard,
     received: Heard,
     unrepaired: Unrepaired,
-    /// Bytes that their checksums put right.
+    /// Bytes corrected from checksums.
     corrected: usize,
-    /// Families of rows that lost some.
+    /// Column families that lost rows.
     dropped: Vec<String>,
-    /// What the repair left to peers, and what to backups.
+    /// Damage that needs peers or backups to repair.
     from_peers: usize,
     from_backups: Vec<String>,
     /// From the start after the repair until peers had given everything back.
@@ -53,23 +53,22 @@ struct Round {
     restored: bool,
 }
 
-/// What a hub did with its damaged database.
+/// How the hub behaved before the repair.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 struct Unrepaired {
     started: bool,
-    /// Acknowledged objects that it showed as they were published, and those that it said it cannot show.
+    /// Objects served correctly, and objects for which the hub returned an error.
     right: usize,
     refused: usize,
 }
 
-/// What only a backup has, after peers have given back everything else.
+/// Whether any lost data can be recovered only from a backup.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Lost {
     Nothing,
     Something,
 }
 
-/// Lets the disk of one hub rot, over and over.
 pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     let story = Story::new();
     let subject = Subject::prepare(&story, plan.directory)?;
@@ -134,11 +133,11 @@ impl Stage<'_> {
         Ok(Round { flips, received, ..round })
     }
 
-    /// From the start on a damaged database until nothing is missing and the log is signed on.
+    /// Starts the hub on the damaged database, repairs it, and checks that it recovers and signs again.
     fn survive(&mut self, mut own: Heard, promises: &[Promise], number: usize) -> Result<Round> {
         let unrepaired = self.start_unrepaired(promises)?;
         let fsck = self.subject.hub().repair()?;
-        let repaired = fsck.repair.context("no account of the repair")?;
+        let repaired = fsck.repair.context("the output has no repair report")?;
         let began = Instant::now();
         let restored = self.come_back(promises)? == Lost::Something;
         let back_ms = u64::try_from(began.elapsed().as_millis())?;
@@ -192,7 +191,7 @@ impl Stage<'_> {
         reached.map(|()| heard)
     }
 
-    /// Whatever the hub shows of its damaged database is right, or it says what to do.
+    /// Starts the hub without a repair. It must serve no wrong data, or exit with a hint.
     fn start_unrepaired(&mut self, promises: &[Promise]) -> Result<Unrepaired> {
         let log = self.subject.site().log();
         let log_before = usize::try_from(log.metadata()?.len())?;
@@ -217,7 +216,7 @@ impl Stage<'_> {
         Ok(seen)
     }
 
-    /// Waits until every acknowledged object is shown. A wrong answer on the way ends it.
+    /// Waits until every acknowledged object is served. Fails at once on wrong content.
     fn shows_all(&self, promises: &[Promise]) -> Result<()> {
         let mut left: Vec<&Promise> = promises.iter().collect();
         eventually("every acknowledged object", BACK_DEADLINE, || {
@@ -245,14 +244,14 @@ impl fmt::Display for Round {
             }
             _ => f.write_str("did not start and said why")?,
         }
-        write!(f, "; {} bytes put right, ", self.corrected)?;
+        write!(f, "; {} bytes corrected, ", self.corrected)?;
         match &self.dropped[..] {
             [] => f.write_str("nothing dropped")?,
             dropped => write!(f, "rows dropped of {}", dropped.join(", "))?,
         }
-        write!(f, "; {} things left to peers", self.from_peers)?;
+        write!(f, "; {} items to recover from peers", self.from_peers)?;
         if !self.from_backups.is_empty() {
-            write!(f, ", lost but for backups: {}", self.from_backups.join(", "))?;
+            write!(f, ", recoverable only from backups: {}", self.from_backups.join(", "))?;
         }
         write!(f, "; every object there after {:.1} s", self.back_ms as f64 / 1_000.0)?;
         if self.restored { f.write_str("; backup restored for what no peer has") } else { Ok(()) }
@@ -262,10 +261,10 @@ impl fmt::Display for Round {
 fn summary(rounds: &[Round], heads: usize, story: &Story) -> String {
     let sum = |count: fn(&Round) -> usize| rounds.iter().map(count).sum::<usize>();
     format!(
-        "{} rounds of {FLIPS} changed bytes: {} times the hub started on the damage and showed {} objects right, {} not and \
-         none wrong; {} bytes put right from checksums, {} stretches of rows dropped; {} objects acknowledged, all there \
-         each time with the help of peers alone; a backup restored {} times for what no peer has; {heads} signed heads, one \
-         root for every size; {:.0} s.",
+        "{} rounds of {FLIPS} changed bytes: the hub started unrepaired {} times, served {} objects correctly, failed on {} \
+         and served none wrong; {} bytes corrected from checksums, {} row ranges dropped; {} objects acknowledged, all \
+         recovered without a backup; {} restores for data that no peer has; {heads} signed heads, one root for every size; \
+         {:.0} s.",
         rounds.len(),
         sum(|round| usize::from(round.unrepaired.started)),
         sum(|round| round.unrepaired.right),

@@ -1,4 +1,4 @@
-//! Clients that publish small objects without a pause, each on a connection of its own, and remember what was promised.
+//! Concurrent clients that publish small objects continuously and record the acknowledgements.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -14,30 +14,29 @@ use crate::control::{Control, Refusal};
 use crate::fixture;
 use crate::topology::HubSite;
 
-/// Clients at a time: as many documents as a hub takes in at once.
+/// Equal to the number of documents that a hub processes concurrently.
 const CLIENTS: usize = 4;
-/// Longest silence between a call and its answer before the hub counts as hanging.
+/// Longest silence between a call and its response before the hub counts as hanging.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(30);
-/// Pause after a refusal: a hub that cannot write must not be kept busy with saying so.
+/// Back-off after an error, so as not to flood a hub that cannot write.
 const REFUSED_PAUSE: Duration = Duration::from_millis(20);
 
-/// What clients heard.
+/// The responses that the clients received.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Heard {
     /// Acknowledged objects.
     pub(crate) promises: Vec<Promise>,
     /// Signed heads as the hub showed them.
     pub(crate) heads: Vec<SeenHead>,
-    /// Publishes that the hub refused, and its last words.
+    /// Number of rejected publishes.
     pub(crate) refused: usize,
-    /// What it said last.
+    /// The last error response.
     pub(crate) refusal: Option<Refusal>,
-    /// Calls without an answer.
+    /// Calls without a response.
     pub(crate) unanswered: usize,
 }
 
 impl Heard {
-    /// Adds what was heard later.
     pub(crate) fn add(&mut self, later: Self) {
         self.promises.extend(later.promises);
         self.heads.extend(later.heads);
@@ -47,10 +46,10 @@ impl Heard {
     }
 }
 
-/// An acknowledged object. From now on nothing may lose it.
+/// An acknowledged object, which must never be lost.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Promise {
-    /// What the test's clock said when the answer had come.
+    /// Test clock reading when the response arrived.
     pub(crate) moment: u64,
     pub(crate) uuid: String,
     pub(crate) version: u64,
@@ -59,7 +58,7 @@ pub(crate) struct Promise {
     pub(crate) leaves: Vec<PromisedLeaf>,
 }
 
-/// A leaf that an answer names; without an index it is durable and not yet in the tree.
+/// A leaf that a response names; without an index it is durable and not yet in the tree.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct PromisedLeaf {
     pub(crate) index: Option<u64>,
@@ -69,16 +68,15 @@ pub(crate) struct PromisedLeaf {
 /// A signed head that left the hub.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct SeenHead {
-    /// What the test's clock said when it had been seen.
+    /// Test clock reading when the head was seen.
     pub(crate) moment: u64,
     /// The first three lines of the note: origin, size, root.
     pub(crate) head: String,
 }
 
-/// Gives the present moment in whatever the test counts: milliseconds, recorded writes.
+/// The test clock. Its unit depends on the test, such as the number of disk writes.
 pub(crate) type Clock = Box<dyn Fn() -> u64 + Send + Sync>;
 
-/// Clients at work.
 pub(crate) struct Clients {
     shared: Arc<Shared>,
     tasks: Vec<JoinHandle<()>>,
@@ -101,7 +99,7 @@ impl Clients {
                 let site = site.clone();
                 let shared = shared.clone();
                 let name = format!("{name} client {client}");
-                // One of them waits for the flushes of the others.
+                // One client uses the normal lane, so its leaves are flushed by the urgent ones.
                 let lane = if client == 0 { "normal" } else { "urgent" };
                 runtime.spawn(async move { shared.publish(&site, &name, lane).await })
             })
@@ -109,14 +107,14 @@ impl Clients {
         Self { shared, tasks }
     }
 
-    /// Waits until something has been heard. Returns at once then: what follows is the test's moment.
+    /// Waits until the predicate holds. Wakes without polling, so that the caller can time a fault precisely.
     pub(crate) fn wait(&self, what: &str, deadline: Duration, heard: impl Fn(&Heard) -> bool) -> Result<()> {
         let end = Instant::now() + deadline;
         let mut state = self.shared.heard();
         while !heard(&state) {
             let left = end.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                bail!("waited {} s in vain for {what}", deadline.as_secs());
+                bail!("timed out after {} s waiting for {what}", deadline.as_secs());
             }
             if self.tasks.iter().all(JoinHandle::is_finished) {
                 bail!("every client lost its connection before {what}");
@@ -127,7 +125,7 @@ impl Clients {
         Ok(())
     }
 
-    /// Lets every call under way end, and gives what was heard.
+    /// Waits for the calls in flight, and returns the recorded responses.
     pub(crate) fn end(self, runtime: &Handle) -> Result<Heard> {
         self.shared.over.store(true, Ordering::SeqCst);
         for task in self.tasks {

@@ -20,7 +20,7 @@ pub(super) const RECORDER: &str = "qemu-storage-daemon";
 /// Needed by everything here.
 pub(super) const TOOLS: [&str; 3] = ["mkfs.ext4", "mount", "umount"];
 
-/// Makes a file with an empty ext4 file system, complete from the start: nothing is initialised behind our back later.
+/// Creates an empty ext4 image without lazy initialisation, which would cause background writes.
 pub(super) fn make_file_system(image: &Path, bytes: u64) -> Result<()> {
     File::create(image).and_then(|file| file.set_len(bytes)).with_context(|| format!("{}", image.display()))?;
     let mut command = Command::new("mkfs.ext4");
@@ -37,7 +37,7 @@ pub(super) struct Mounted {
 impl Mounted {
     pub(super) fn new(image: &Path, directory: &Path) -> Result<Self> {
         std::fs::create_dir_all(directory)?;
-        // An interrupted run may have left its own there.
+        // An interrupted run may have left a mount behind.
         while is_mounted(directory) {
             unmount(directory)?;
         }
@@ -54,7 +54,7 @@ impl Mounted {
 
 impl Drop for Mounted {
     fn drop(&mut self) {
-        // On the way out of a failure; the next run tries again.
+        // Best-effort cleanup; the next run tries again.
         let _ = Command::new("umount").arg("--lazy").arg(&self.directory).stderr(Stdio::null()).status();
     }
 }
@@ -99,12 +99,12 @@ impl Recorder {
         Ok(Self { mounted, daemon, log: log.to_owned() })
     }
 
-    /// Gives the number of writes and flushes recorded so far, at any time.
+    /// Returns the number of writes and flushes recorded so far, at any time.
     pub(super) fn clock(&self) -> Result<super::clients::Clock> {
         let log = File::open(&self.log)?;
         Ok(Box::new(move || {
             let mut title = [0; write_log::TITLE_BYTES];
-            // An unreadable log gives no promise to hold against a cut; the replay fails on it later.
+            // If the log is unreadable, date the acknowledgement after every cut. The replay reports the error later.
             log.read_exact_at(&mut title, 0).map_or(u64::MAX, |()| write_log::entries(&title).unwrap_or(u64::MAX))
         }))
     }

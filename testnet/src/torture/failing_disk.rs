@@ -16,33 +16,32 @@ use crate::preload;
 use crate::sim::SeededRandom;
 use crate::story::Story;
 
-/// Preloaded into the hub; see there.
+/// Source of the `LD_PRELOAD` library that injects the errors.
 const SHIM: &str = include_str!("../../shim/failing_disk.c");
-/// Latest first failure, in calls: a start has some 50, a publish 3.
+/// Maximum number of I/O calls before the first failure. A start makes about 50, a publish 3.
 const AFTER_MAX: u64 = 250;
-/// How often a call fails before the disk works again; for ever is as long as the hub runs.
+/// Possible numbers of consecutive failures. `FOR_EVER` lasts until the hub exits.
 const TIMES: [u64; 4] = [1, 2, 10, FOR_EVER];
 const FOR_EVER: u64 = u32::MAX as u64;
-/// Acknowledgements after which a round ends in which nothing more failed.
+/// A round without errors ends after this many acknowledgements.
 const ENOUGH: usize = 100;
 const DEADLINE: Duration = Duration::from_secs(30);
 /// How long a hub may take to go on by itself once its disk works again.
 const RECOVERY_DEADLINE: Duration = Duration::from_secs(60);
-/// How long it is watched on a disk that never works again.
+/// How long to observe a hub whose disk stays broken.
 const BROKEN_PERIOD: Duration = Duration::from_secs(3);
 /// How the log file names the cause.
 const CAUSE: &str = "Input/output error";
 
-/// What became of the hub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Outcome {
-    /// Nobody outside noticed.
+    /// No client saw an error.
     Unnoticed,
-    /// It refused publishes, and took them again by itself.
+    /// The hub rejected publishes, then recovered by itself.
     Recovered,
-    /// It refused publishes for as long as its disk was broken, and was stopped then.
+    /// The hub rejected publishes until it was stopped.
     Refused,
-    /// It ended.
+    /// The hub exited.
     Ended,
 }
 

@@ -1,4 +1,4 @@
-//! A disk that fills up while the hub publishes: it refuses by name, serves what it has, and goes on once there is room.
+//! Fills the disk while the hub publishes. The hub must report `disk-full`, keep serving, and resume once there is space.
 
 use std::fs::File;
 use std::io::{ErrorKind, Read, Write};
@@ -21,12 +21,12 @@ use crate::story::Story;
 
 /// The hub's disk: the 64 MiB that it keeps free, and room for what it writes.
 const DISK_BYTES: u64 = 256 << 20;
-/// Most room beyond those that it finds.
+/// Maximum free space beyond the hub's reserve at the start of a round.
 const ROOM_BYTES_MAX: u64 = 1 << 20;
 const KEPT_FREE_BYTES: u64 = 64 << 20;
-/// How many in 1,000 disks are filled to the last byte by somebody else, in the middle of a write.
+/// Chance that another process fills the disk completely during a write.
 const SUDDEN_PER_MILLE: u64 = 500;
-/// Most acknowledgements before that, and the longest time then.
+/// Maximum acknowledgements, and maximum further delay, before the disk is filled suddenly.
 const ACKNOWLEDGED_MAX: u64 = 24;
 const THEN_US_MAX: u64 = 8_000;
 /// Refusals after which the disk counts as full.
@@ -34,7 +34,7 @@ const REFUSED: usize = 20;
 const DEADLINE: Duration = Duration::from_secs(60);
 /// How long a hub may take to notice that there is room.
 const RECOVERY_DEADLINE: Duration = Duration::from_secs(60);
-/// The hub's word for it.
+/// The expected error code.
 const CODE: &str = "disk-full";
 
 #[derive(Serialize, Deserialize)]
@@ -96,14 +96,14 @@ fn one_round(
         clients.wait("the first acknowledgements", DEADLINE, |heard| {
             heard.promises.len() >= acknowledged || heard.refused > 0
         })?;
-        // The moment itself is the point here: between two writes, or in the middle of one.
+        // This sleep varies where the fault lands: between writes or within one.
         std::thread::sleep(Duration::from_micros(random.below(THEN_US_MAX)));
         ballast.leave(0)?;
     }
     let refused = clients.wait("the hub to refuse", DEADLINE, |heard| heard.refused >= REFUSED);
     let mut heard = clients.end(subject.runtime.handle())?;
     refused?;
-    let said = heard.refusal.clone().context("a refusal without words")?;
+    let said = heard.refusal.clone().context("no error response was recorded")?;
     ensure!(said.code == CODE && said.hint.is_some(), "the hub does not say what is wrong and what to do: {said}");
     shows_all(subject, &heard).context("while the disk is full")?;
 
@@ -119,7 +119,7 @@ fn one_round(
     Ok(Round { sudden, promises: heard.promises.len(), refused: heard.refused, recovered_ms })
 }
 
-/// Insists on what was signed. What is durable in the queue is shown when it is.
+/// Checks that every signed object is served. Queued objects are served only once they are signed.
 fn shows_all(subject: &Subject, heard: &Heard) -> Result<()> {
     subject.ask(async |client| {
         let signed = client.get::<Log>("/v1/log?limit=0").await?.signed_size();
@@ -145,23 +145,23 @@ fn summary(rounds: &[Round], story: &Story) -> String {
     )
 }
 
-/// What somebody else keeps on the disk.
+/// A file that fills the disk.
 struct Ballast(PathBuf);
 
 impl Ballast {
-    /// None yet; an interrupted run may have left its own.
+    /// Removes any file left by an interrupted run.
     fn new(disk: &Path) -> Result<Self> {
         let ballast = Self(disk.join("ballast"));
         ballast.remove()?;
         Ok(ballast)
     }
 
-    /// Grows until so many bytes are free.
+    /// Grows the file until only `free` bytes are left.
     fn leave(&self, free: u64) -> Result<()> {
         let mut file = File::options().create(true).append(true).open(&self.0)?;
         let disk = statvfs(&self.0)?;
         let more = (disk.f_bavail * disk.f_frsize).saturating_sub(free);
-        // The hub writes meanwhile: the disk may be full before.
+        // The hub writes concurrently, so the disk may fill up early.
         match std::io::copy(&mut std::io::repeat(1).take(more), &mut file).and_then(|_| file.flush()) {
             Err(error) if error.kind() != ErrorKind::StorageFull => Err(error).context("cannot fill the disk"),
             _ => file.sync_all().or(Ok(())),

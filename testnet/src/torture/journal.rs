@@ -1,4 +1,4 @@
-//! One line of JSON for each round that ended well, so that an interrupted run goes on behind the last one.
+//! Records each successful round as a line of JSON, so that an interrupted run can resume.
 
 use std::fs::File;
 use std::io::{Seek, SeekFrom, Write};
@@ -8,7 +8,6 @@ use anyhow::{Context, Result, bail};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// The rounds so far.
 pub(crate) struct Journal<R> {
     file: File,
     rounds: Vec<R>,
@@ -33,7 +32,8 @@ impl<R: Serialize + DeserializeOwned> Journal<R> {
             bail!("`{name}` belongs to seed {}\nhint: --seed {0}, or another --dir", title.seed);
         }
         let rounds = lines.map(serde_json::from_str).collect::<Result<_, _>>();
-        let rounds = rounds.with_context(|| format!("`{name}` is of another version\nhint: another --dir"))?;
+        let rounds =
+            rounds.with_context(|| format!("`{name}` was written by another version\nhint: use another --dir"))?;
         let mut file = File::options().create(true).write(true).truncate(false).open(path)?;
         file.set_len(whole as u64)?;
         file.seek(SeekFrom::End(0))?;
@@ -44,12 +44,10 @@ impl<R: Serialize + DeserializeOwned> Journal<R> {
         Ok(journal)
     }
 
-    /// What the rounds so far came to.
     pub(crate) fn rounds(&self) -> &[R] {
         &self.rounds
     }
 
-    /// Adds a round that ended well.
     pub(crate) fn add(&mut self, round: R) -> Result<()> {
         self.write(&round)?;
         self.rounds.push(round);

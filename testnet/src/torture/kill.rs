@@ -1,4 +1,4 @@
-//! `kill -9` at seeded moments of publishing, and of coming back.
+//! Sends `kill -9` at random points during publishing and start-up.
 
 use std::path::Path;
 use std::time::Duration;
@@ -19,22 +19,22 @@ use crate::story::Story;
 const ACKNOWLEDGED_MAX: u64 = 24;
 /// Longest time between the last of them and the kill: about two publishes.
 const THEN_US_MAX: u64 = 8_000;
-/// How many in 1,000 rounds kill the hub a second time while it comes back.
+/// Chance of a second kill during the restart.
 const AGAIN_PER_MILLE: u64 = 250;
 /// Latest second kill: most starts are over by then.
 const AGAIN_MS_MAX: u64 = 400;
 const ACKNOWLEDGED_DEADLINE: Duration = Duration::from_secs(60);
-/// A line is printed after so many rounds.
+/// A line is printed after this many rounds.
 const REPORTED: usize = 50;
 
 /// When a hub is killed.
 #[derive(Clone, Copy, Debug)]
 struct Moment {
-    /// After so many acknowledgements ...
+    /// Acknowledgements to wait for.
     acknowledged: usize,
-    /// ... and then so many microseconds;
+    /// Further delay before the kill.
     then_us: u64,
-    /// and again so many milliseconds into its next start.
+    /// When to kill the hub again during its next start.
     again_ms: Option<u64>,
 }
 
@@ -70,7 +70,7 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
         }
         Ok(())
     })?;
-    let heads = story.step("Look for everything once more, and at every head that the hub keeps", || {
+    let heads = story.step("Verify all objects and stored checkpoints", || {
         for round in journal.rounds() {
             subject.keeps(&mut replica, &round.heard, u64::MAX)?;
         }
@@ -85,7 +85,7 @@ fn one_round(subject: &mut Subject, replica: &mut Replica, number: usize, mut ra
     let clients = subject.clients(&format!("kill {number}"), Box::new(|| 0));
     let reached = clients
         .wait("the first acknowledgements", ACKNOWLEDGED_DEADLINE, |heard| heard.promises.len() >= moment.acknowledged);
-    // The moment itself is the point here: between two writes, or in the middle of one.
+    // This sleep varies where the kill lands: between writes or within one.
     std::thread::sleep(Duration::from_micros(moment.then_us));
     subject.kill()?;
     let heard = clients.end(subject.runtime.handle())?;

@@ -1,7 +1,7 @@
-//! Breaking a hub on purpose: kills, power cuts, failing, full and rotting disks. Whatever happens, what it acknowledged stays.
+//! Fault injection: kills, power cuts, and failing, full or corrupted disks. Nothing acknowledged may be lost.
 //!
-//! All kinds but the kill among three hubs torture one hub whose consortium is founded once for a directory. Everything
-//! follows from the seed and the number of the round; an interrupted run goes on where it was, with the same `--dir`.
+//! Except for `kill --hubs 3`, each test targets one hub. Faults depend only on the seed and round number, so an interrupted run
+//! resumes with the same `--dir`.
 
 mod bitflip;
 pub(crate) mod clients;
@@ -28,19 +28,18 @@ use crate::sim::SeededRandom;
 /// What happens to the hub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Torture {
-    /// `kill -9` at seeded moments of publishing and of starting.
+    /// Send `kill -9` at random points during publishing and start-up.
     Kill,
-    /// The disk as a power cut after any recorded write could have left it (root).
+    /// Simulate a power cut after a random disk write. Needs root.
     Powercut,
-    /// Writes and syncs that end with an I/O error.
+    /// Fail writes and syncs with I/O errors.
     Fsync,
-    /// Changed bytes in the database of a stopped hub, whose peers help to repair it.
+    /// Corrupt bytes in a stopped hub's database, then repair it from peers.
     Bitflip,
-    /// A disk that fills up (root).
+    /// Fill the disk. Needs root.
     Full,
 }
 
-/// How much of it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plan<'a> {
     pub(crate) directory: &'a Path,
@@ -48,7 +47,6 @@ pub(crate) struct Plan<'a> {
     pub(crate) seed: u64,
 }
 
-/// Tortures one hub.
 pub(crate) fn one_hub(torture: Torture, plan: &Plan<'_>) -> Result<()> {
     let run = match torture {
         Torture::Kill => kill::run,
@@ -65,7 +63,7 @@ pub(crate) fn kill_among_three(plan: &Plan<'_>) -> Result<()> {
     network_kill::run(plan.directory, plan.rounds, plan.seed).with_context(|| format!("seed {}", plan.seed))
 }
 
-/// What decides about one round: independent of all others, so that a run can be taken up anywhere.
+/// An independent random generator for each round, so that a run can resume at any round.
 fn dice(seed: u64, round: usize) -> SeededRandom {
     let mut of_seed = SeededRandom::new(seed);
     SeededRandom::new(of_seed.next() ^ (round as u64).wrapping_mul(0xd6e8_feb8_6659_fd93))

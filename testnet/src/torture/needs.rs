@@ -1,4 +1,4 @@
-//! What a kind of torture needs of the machine. Where it is missing, the run is skipped and counted, not failed.
+//! Prerequisites of the torture tests. If one is missing, the test is reported as skipped.
 
 use std::path::Path;
 

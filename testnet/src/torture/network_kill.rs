@@ -62,7 +62,7 @@ pub(super) fn run(directory: &Path, rounds: usize, seed: u64) -> Result<()> {
     Ok(())
 }
 
-/// Exit codes of a replay from here on say that something does not verify: UNANCHORED, DIVERGED, INVALID.
+/// The lowest exit code that means a verification failure (UNANCHORED, DIVERGED, INVALID).
 const DIVERGED_MIN: i32 = 20;
 
 #[derive(Debug, Default)]

@@ -1,5 +1,4 @@
-//! Power cuts: a hub writes to a disk that records every write; then the disk is rebuilt as a cut after any of them could
-//! have left it, and a hub starts on it.
+//! Simulates power cuts: records a hub's disk writes, rebuilds the disk as of a random write, and starts the hub on it.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -22,10 +21,10 @@ use crate::story::Story;
 const DISK_BYTES: u64 = 192 << 20;
 /// The recorded hub is killed and started again this many times: recovery writes, too.
 const LIVES: usize = 4;
-/// Objects acknowledged in each of them.
+/// Objects acknowledged between restarts.
 const OBJECTS_PER_LIFE: usize = 60;
 const ACKNOWLEDGED_DEADLINE: Duration = Duration::from_secs(120);
-/// A line is printed after so many rounds.
+/// A line is printed after this many rounds.
 const REPORTED: usize = 50;
 static ZEROES: [u8; BLOCK] = [0; BLOCK];
 
@@ -66,8 +65,8 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     })?;
     let rounds = journal.rounds();
     story.say(&format!(
-        "{} power cuts: {} times an acknowledged object had to be there, and was; every log had the root of its leaves, and \
-         no signed head was contradicted; the hub started every time, after {} ms at worst; {:.0} s.",
+        "{} power cuts: all {} checks for acknowledged objects passed; every log root matched its leaves, and no signed \
+         head was contradicted; the hub started every time, after {} ms at worst; {:.0} s.",
         rounds.len(),
         rounds.iter().map(|round| round.promises).sum::<usize>(),
         rounds.iter().map(|round| round.start_ms).max().unwrap_or(0),

@@ -1,4 +1,4 @@
-//! The hub's log as this program reads and hashes it by itself: every promise is held against it.
+//! An independently hashed copy of the hub's log, against which acknowledgements are checked.
 
 use anyhow::{Context, Result, bail};
 use cresset_protocol::ids::NodeHash;
@@ -22,18 +22,16 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    /// Of a log without leaves.
     pub(crate) fn new() -> Self {
         let frontier = Frontier::new();
         Self { roots: vec![frontier.root()], frontier, leaves: Vec::new() }
     }
 
-    /// Number of leaves read.
     pub(crate) fn size(&self) -> u64 {
         self.leaves.len() as u64
     }
 
-    /// Reads what is new, and insists that the hub's root is the one of these leaves.
+    /// Reads new leaves, and checks the hub's root against them.
     pub(crate) async fn catch_up(&mut self, client: &mut Control) -> Result<()> {
         loop {
             let target = format!("/v1/log?from={}&limit={LEAVES_PER_CALL}", self.size());
@@ -54,7 +52,7 @@ impl Replica {
         }
     }
 
-    /// Insists on every leaf and head that was shown until a moment.
+    /// Checks that the log contains every leaf and head that clients saw up to `until`.
     pub(crate) fn keeps(&self, heard: &Heard, until: u64) -> Result<()> {
         for promise in heard.promises.iter().filter(|promise| promise.moment <= until) {
             self.keeps_promise(promise)?;
@@ -85,7 +83,7 @@ impl Replica {
         self.keeps_root(size, lines.next().unwrap_or_default())
     }
 
-    /// Insists that a signed head, whose root is written as in notes, is one of this log.
+    /// Checks a signed head's base64 root against this log.
     pub(crate) fn keeps_root(&self, size: u64, root: &str) -> Result<()> {
         match self.roots.get(usize::try_from(size)?) {
             Some(own) if BASE64.encode(own.as_bytes()) == root => Ok(()),
@@ -96,25 +94,25 @@ impl Replica {
 
     fn append(&mut self, index: u64, hash: String) -> Result<()> {
         if index != self.size() {
-            bail!("leaf {index} came where {} was due", self.size());
+            bail!("got leaf {index}, expected leaf {}", self.size());
         }
-        self.frontier.append(hash.parse().context("a leaf hash is no hash")?);
+        self.frontier.append(hash.parse().context("invalid leaf hash")?);
         self.roots.push(self.frontier.root());
         self.leaves.push(hash);
         Ok(())
     }
 }
 
-/// What a hub shows of an acknowledged object.
+/// The result of fetching an acknowledged object.
 #[derive(Debug)]
 pub(crate) enum Sight {
-    /// What was published, with a proof that it is in the log.
+    /// Correct content with an inclusion proof.
     Right,
-    /// What was published, and no proof.
+    /// Correct content without a proof.
     Unproven,
-    /// The hub says that it cannot show it.
+    /// The hub returned an error.
     Refused(Refusal),
-    /// Something else than was published.
+    /// Content that differs from what was published.
     Wrong(serde_json::Value),
 }
 
@@ -133,14 +131,14 @@ pub(crate) async fn look_for(client: &mut Control, promise: &Promise) -> Result<
     })
 }
 
-/// Insists that the hub shows an acknowledged object as it was published, with a proof that it is in the log.
+/// Checks that the hub shows an acknowledged object as it was published, with a proof that it is in the log.
 pub(crate) async fn object_is_there(client: &mut Control, promise: &Promise) -> Result<()> {
     let what = format!("acknowledged object {}", promise.uuid);
     match look_for(client, promise).await.context(what.clone())? {
         Sight::Right => Ok(()),
         Sight::Unproven => bail!("{what} has no proof of its leaf"),
         Sight::Refused(refusal) => Err(refusal).context(what),
-        Sight::Wrong(shown) => bail!("{what} is shown as another: {shown}"),
+        Sight::Wrong(shown) => bail!("{what} has different content: {shown}"),
     }
 }
 
@@ -177,7 +175,7 @@ mod tests {
         assert!(check(vec![promise(None, [9; 32])], vec![]).is_err());
         assert!(check(vec![], vec![head(2, &replica.roots[1])]).unwrap_err().to_string().contains("two roots"));
         assert!(check(vec![], vec![head(4, &replica.roots[1])]).is_err());
-        // What was heard later than the moment in question promises nothing yet.
+        // Acknowledgements after the cut-off are ignored.
         let later = Heard { promises: vec![promise(None, [9; 32])], ..Heard::default() };
         replica.keeps(&later, 4).unwrap();
     }

@@ -1,4 +1,4 @@
-//! Bit rot: single bytes of a database's files that change while nobody looks.
+//! Simulates bit rot by changing single bytes in database files.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -7,12 +7,12 @@ use anyhow::{Context, Result, ensure};
 
 use crate::sim::SeededRandom;
 
-/// How many of 1,000 changes lie close behind another. One wrong byte of a block is put right from its checksum: only
-/// neighbours lose data, and disks lose by the sector.
+/// Chance that a change lands near another, as in a bad sector. Only such clusters lose data, because checksums can correct one
+/// byte per block.
 const NEIGHBOURS_PER_MILLE: u64 = 400;
 const NEIGHBOUR_BYTES: u64 = 512;
 
-/// Changes so many bytes anywhere in tables, blobs, write-ahead logs and manifest; gives each as file and offset.
+/// Corrupts `bytes` random bytes in tables, blobs, write-ahead logs and the manifest. Returns each file and offset.
 pub(super) fn flip(database: &Path, bytes: usize, random: &mut SeededRandom) -> Result<Vec<String>> {
     let files = files(database)?;
     let total = files.iter().map(|(_, len)| len).sum();
@@ -40,7 +40,7 @@ fn flip_one(files: &[(PathBuf, u64)], place: u64, random: &mut SeededRandom) -> 
         }
         let mut bytes = std::fs::read(path)?;
         bytes[usize::try_from(offset)?] ^= 1 + random.below(255) as u8;
-        // A new file: backups beside the database share the old one by a hard link, and stand for those on another disk.
+        // Replace the file instead of editing it, because backups share it through a hard link.
         std::fs::remove_file(path)?;
         std::fs::write(path, bytes)?;
         return Ok(format!("{}:{offset}", path.file_name().unwrap_or_default().to_string_lossy()));
@@ -48,7 +48,7 @@ fn flip_one(files: &[(PathBuf, u64)], place: u64, random: &mut SeededRandom) -> 
     unreachable!("a place lies below the sum of all lengths")
 }
 
-/// Everything that holds rows or says where they are, in the order of names.
+/// The database's data and manifest files with their sizes, sorted by name.
 fn files(database: &Path) -> Result<Vec<(PathBuf, u64)>> {
     let mut files = Vec::new();
     for entry in std::fs::read_dir(database).with_context(|| format!("cannot read `{}`", database.display()))? {

@@ -1,4 +1,4 @@
-//! The hub that is tortured: a member of a consortium whose other hubs are mostly away, so that it signs as soon as it runs.
+//! The hub under test. Its peers are mostly offline, and it is configured to sign without waiting for them.
 
 use std::ffi::OsStr;
 use std::os::unix::fs::{DirBuilderExt, symlink};
@@ -26,12 +26,12 @@ const HUBS: usize = 3;
 const OFFICERS: usize = 3;
 /// How long the hub may take to open its files, whatever happened to them, and to sign.
 const START_DEADLINE: Duration = Duration::from_secs(60);
-/// How long clients may take to see whether a hub takes publishes again, and how many of them show that it does.
+/// The hub counts as recovered once it acknowledges `RECOVERED` publishes within this time.
 const LOOK: Duration = Duration::from_secs(2);
 const RECOVERED: usize = 5;
 /// How long a leaf may stay without a signature after a start.
 const SIGN_DEADLINE: Duration = Duration::from_secs(60);
-/// What test networks wait for their peers, and what this one does.
+/// The default start-up wait in the configuration, and its replacement.
 const PATIENCE: (&str, &str) = ("gate_wait_s = 20", "gate_wait_s = 0\nsign_wait_s = 3");
 
 /// The hub, its consortium and what drives them.
@@ -48,7 +48,7 @@ impl Subject {
     pub(crate) fn prepare(story: &Story, directory: &Path) -> Result<Self> {
         // Its disk is under test, not its token.
         let programs = Programs::with_keys_in_files()?;
-        let runtime = Runtime::new().context("no threads for the clients")?;
+        let runtime = Runtime::new().context("cannot start the async runtime")?;
         let root = directory.join("network");
         let newborn = directory.join("newborn");
         let topology = match Topology::load(&root) {
@@ -62,12 +62,11 @@ impl Subject {
         &self.topology.hubs[0]
     }
 
-    /// Its command line.
     pub(crate) fn hub(&self) -> Hub<'_> {
         Hub::new(&self.programs, self.site())
     }
 
-    /// Lets a hub keep its data in a folder: each kind of torture has its own.
+    /// Points a hub's data directory at `folder`. Each kind of test has its own.
     pub(crate) fn live_in(&self, site: &HubSite, folder: &Path) -> Result<()> {
         let data = data(site);
         if data.is_symlink() {
@@ -76,7 +75,7 @@ impl Subject {
         symlink(folder, &data).with_context(|| format!("cannot make `{}`", data.display()))
     }
 
-    /// Fills a folder with what a hub had before its first start.
+    /// Copies a hub's initial data directory into `folder`.
     pub(crate) fn be_born_in(&self, site: &HubSite, folder: &Path) -> Result<()> {
         copy_directory(&self.newborn.join(&site.country), folder)
     }
@@ -91,7 +90,7 @@ impl Subject {
         Ok(())
     }
 
-    /// Starts the hub and waits until it serves its log and has signed it; gives how long that took.
+    /// Starts the hub and waits until it serves its log and has signed it; returns how long that took.
     pub(crate) fn start(&mut self) -> Result<Duration> {
         let began = Instant::now();
         self.launch(&[])?;
@@ -108,7 +107,7 @@ impl Subject {
         bail!("{}", network::explain(self.site(), &format!("ended with {status}")))
     }
 
-    /// Waits until the hub shows its log in a certain state, or ends: false then.
+    /// Waits until the log satisfies `is_ready`. Returns false if the hub exits first.
     pub(crate) fn answers_or_ends(&mut self, is_ready: impl Fn(&Log) -> bool) -> Result<bool> {
         let answered = eventually("the hub to serve its log", START_DEADLINE, || {
             if self.ended()?.is_some() {
@@ -120,17 +119,15 @@ impl Subject {
         answered.with_context(|| network::explain(self.site(), "does not start"))
     }
 
-    /// How the process ended, if it did.
     pub(crate) fn ended(&mut self) -> Result<Option<ExitStatus>> {
         self.daemon.as_mut().context("the hub was not started")?.ended()
     }
 
-    /// SIGKILL, or what is left to do for a process that has ended.
+    /// Kills the hub, or reaps it if it has exited.
     pub(crate) fn kill(&mut self) -> Result<()> {
         self.daemon.take().context("the hub was not started")?.kill()
     }
 
-    /// SIGTERM and an orderly end.
     pub(crate) fn stop(&mut self) -> Result<()> {
         self.daemon.take().context("the hub was not started")?.stop()
     }
@@ -140,12 +137,11 @@ impl Subject {
         self.runtime.block_on(async { question(&mut Control::connect(self.site()).await?).await })
     }
 
-    /// Lets clients publish.
     pub(crate) fn clients(&self, name: &str, clock: Clock) -> Clients {
         Clients::start(self.runtime.handle(), self.site(), name, clock)
     }
 
-    /// Waits until the running hub takes publishes again by itself, and adds what it acknowledged meanwhile; false if it ended.
+    /// Waits until the hub accepts publishes again, adding the responses to `heard`. Returns false if it exits.
     pub(crate) fn recovers(&mut self, name: &str, heard: &mut Heard, deadline: Duration) -> Result<bool> {
         let mut look = 0;
         eventually("the hub to take publishes again", deadline, || {
@@ -153,7 +149,7 @@ impl Subject {
                 return Ok(Some(false));
             }
             look += 1;
-            // New connections each time: the hub may have opened everything anew.
+            // Reconnect each time, because the hub may have restarted internally.
             let clients = self.clients(&format!("{name} look {look}"), Box::new(|| 0));
             let works = clients.wait("publishes", LOOK, |heard| heard.promises.len() >= RECOVERED);
             heard.add(clients.end(self.runtime.handle())?);
@@ -161,9 +157,9 @@ impl Subject {
         })
     }
 
-    /// Insists that the running hub keeps what it had promised until a moment: leaves, heads and objects.
+    /// Checks that the hub still has every leaf, head and object acknowledged up to `until`.
     pub(crate) fn keeps(&self, replica: &mut Replica, heard: &Heard, until: u64) -> Result<()> {
-        // What was queued or pending when the hub broke is in the log and signed soon after its start.
+        // Leaves that were queued or pending at the crash are signed shortly after the restart.
         eventually("every acknowledged leaf in the signed log", SIGN_DEADLINE, || {
             self.ask(async |client| {
                 replica.catch_up(client).await?;
@@ -206,7 +202,7 @@ fn data(site: &HubSite) -> PathBuf {
     site.directory.join("data")
 }
 
-/// Copies a tree of folders and files, with the files' permissions.
+/// Copies a tree of directories and files, with the files' permissions.
 pub(crate) fn copy_directory(from: &Path, to: &Path) -> Result<()> {
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(to)?;
     for entry in std::fs::read_dir(from).with_context(|| format!("cannot read `{}`", from.display()))? {

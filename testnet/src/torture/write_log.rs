@@ -1,7 +1,7 @@
 //! A recording of a disk's writes and flushes, and the disk as a power cut after any of them could leave it.
 //!
-//! Format: Linux `Documentation/admin-guide/device-mapper/log-writes.rst`, little-endian. A title, then entries, each at a
-//! sector of its own and followed by the bytes written.
+//! Format: Linux `Documentation/admin-guide/device-mapper/log-writes.rst`, little-endian. A header is followed by entries, each in
+//! its own sector and followed by its data.
 
 use std::path::Path;
 
@@ -9,21 +9,21 @@ use anyhow::{Context, Result, ensure};
 
 use crate::sim::SeededRandom;
 
-/// The title: magic, version, number of entries, sector size.
+/// The header: magic, version, number of entries, sector size.
 pub(super) const TITLE_BYTES: usize = 28;
 const MAGIC: u64 = 0x006a_7366_7773_6872;
 const SECTOR: usize = 512;
 const FLUSH: u64 = 1;
 const FUA: u64 = 2;
 const DISCARD: u64 = 4;
-/// What disks write as a whole, or not at all.
+/// The unit of atomic disk writes.
 pub(super) const BLOCK: usize = 4_096;
 const BLOCK_SECTORS: u64 = (BLOCK / SECTOR) as u64;
 
 /// The content of a disk, block by block.
 pub(super) type Blocks<'a> = Vec<&'a [u8]>;
 
-/// Number of entries, from the title. `None` before there is one.
+/// The entry count from the header, or `None` if the header is not written yet.
 pub(super) fn entries(title: &[u8; TITLE_BYTES]) -> Option<u64> {
     (number(title, 0)? == MAGIC).then(|| number(title, 16))?
 }
@@ -35,11 +35,10 @@ pub(super) enum Unflushed {
     Kept,
     /// None of them had left its cache.
     Lost,
-    /// Any of their blocks, in any order.
+    /// A random subset of the blocks was written.
     Scattered,
 }
 
-/// A recording.
 pub(super) struct WriteLog {
     bytes: Vec<u8>,
     entries: Vec<Entry>,
@@ -56,12 +55,12 @@ struct Entry {
 impl WriteLog {
     pub(super) fn read(path: &Path) -> Result<Self> {
         let bytes = std::fs::read(path).with_context(|| format!("cannot read `{}`", path.display()))?;
-        Self::parse(bytes).with_context(|| format!("`{}` is no recording of a disk", path.display()))
+        Self::parse(bytes).with_context(|| format!("invalid disk recording `{}`", path.display()))
     }
 
     fn parse(bytes: Vec<u8>) -> Result<Self> {
         let title = bytes.first_chunk().context("it is empty")?;
-        let count = entries(title).context("it has no title")?;
+        let count = entries(title).context("missing header")?;
         let mut log = Vec::new();
         let mut at = SECTOR;
         for _ in 0..count {

@@ -1,4 +1,4 @@
-//! What tests need from outside the repository, and what they do without it.
+//! Shared test helpers: external data and programs, and skipping tests when they are missing.
 //!
 //! A test that cannot run adds a line to the file `CRESSET_SKIPS`, which `make test` lists. `CRESSET_REQUIRE` names
 //! what must be present (`data,root,softtoken`), and turns such a skip into a failure.
@@ -45,8 +45,8 @@ pub fn repository() -> PathBuf {
     root.expect("tests run inside the repository").to_owned()
 }
 
-/// A file or folder of the third-party test data in `CRESSET_TEST_DATA`, by default `../shared` beside the repository.
-/// Reports a skip if it is missing.
+/// A file or directory of the third-party test data in `CRESSET_TEST_DATA`, by default `../shared` beside the repository. Reports a
+/// skip if it is missing.
 ///
 /// # Panics
 /// As [`skip`], for the requirement `data`.
@@ -60,10 +60,10 @@ pub fn data(path: &str) -> Option<PathBuf> {
     Some(found)
 }
 
-/// Every file below a folder, sorted.
+/// Every file below a directory, sorted.
 ///
 /// # Panics
-/// If a folder cannot be read.
+/// If a directory cannot be read.
 pub fn files_under(folder: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(folder).expect("the folder is readable");
     let paths = entries.map(|entry| entry.expect("the folder is readable").path());

@@ -123,13 +123,15 @@ fn capture(element: &mut Value, role: Role) {
     }
 }
 
-/// Prepares a pulled event for storing: one community less. `None` for an event in which nothing lives, which MISP skips.
+/// Prepares a pulled event for storing, by lowering its distribution one level. `None` if it has no live content, as MISP then
+/// skips it.
 pub fn pulled(mut event: Value) -> Option<Value> {
     lower(&mut event, &|_| true);
     has_live_content(&event).then_some(event)
 }
 
-/// Prepares an event for a push: one community less, and without what is for this community only. `None` if that is the whole event.
+/// Prepares an event for a push: drops local-only elements and lowers the distribution one level. `None` if the whole event is
+/// local.
 pub fn pushed(mut event: Value) -> Option<Value> {
     let leaves = |element: &Value| !["0", "1"].contains(&level(element).as_str());
     leaves(&event).then(|| {

@@ -75,7 +75,7 @@ impl SmtpServer {
         assert_eq!(greeting.as_deref(), Some("listening"), "see server.log");
     }
 
-    /// The keys of a `[[notify]]` section that lead to it, without `to`.
+    /// The `[[notify]]` settings for this server, without `to`.
     pub fn settings(&self) -> String {
         let security = self.security;
         let port = self.port;

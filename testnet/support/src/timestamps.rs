@@ -6,7 +6,7 @@ use std::process::Command;
 
 /// Arguments of `openssl req -newkey` for an RSA key.
 pub const RSA: &str = "rsa:2048";
-/// The same for a P-384 key.
+/// Arguments of `openssl req -newkey` for a P-384 key.
 pub const P384: &str = "ec -pkeyopt ec_paramgen_curve:P-384";
 
 const SIGNER_EXTENSIONS: &str =
@@ -48,7 +48,8 @@ impl OpensslAuthority {
         Some(this)
     }
 
-    /// The same with `intermediate.pem` in between, which tokens carry. It has these further arguments of `openssl req`.
+    /// Creates an authority with an intermediate CA, which its tokens include. `extensions` are extra `openssl req` arguments for
+    /// that CA.
     ///
     /// # Panics
     /// If `openssl` fails.

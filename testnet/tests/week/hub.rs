@@ -1,4 +1,4 @@
-//! A hub as far as decisions go: engine, database, log writer, export.
+//! The parts of a hub that make and record policy decisions: engine, database, log writer and export.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -97,9 +97,9 @@ impl Hub {
                 period: period.clone(),
                 names: LogKeyNames { p384: name("log-p384"), ml_dsa_65: name("log-ml-dsa") },
             }],
-            // Alone it needs nobody's word to sign.
+            // A single hub signs without waiting for peers.
             active_hubs: 1,
-            // So slow that a change of the policy finds decisions of its day waiting, in both lanes.
+            // Slow enough that decisions are still queued in both lanes when the policy changes.
             pace: Pace { normal_interval_ms: 300, urgent_burst: 1, urgent_per_second: 5, ..Pace::default() },
             fence_dir: directory.join("fence"),
             clock: Arc::new(move || UnixSeconds(clock.load(Ordering::Relaxed))),
@@ -170,7 +170,6 @@ impl Hub {
         self.append(leaves, if lane == Lane::Urgent { WriterLane::Urgent } else { WriterLane::Normal });
     }
 
-    /// What the hub gives its auditor.
     pub(crate) fn export(&self, directory: PathBuf, consortium: &Consortium) -> PathBuf {
         for answer in self.under_way.take() {
             let answer = answer.recv().unwrap();

@@ -19,7 +19,7 @@ use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::log::bundle::{BundleManifest, BundledFile, MANIFEST_PATH};
 use traffic::{Dice, Week};
 
-/// Flips of each kind of file.
+/// Bit flips per kind of file.
 const FLIPS: usize = 60;
 
 fn audit(sources: Vec<&dyn Source>, consortium: ConsortiumId) -> Report {
@@ -68,10 +68,10 @@ mod slow {
         assert_eq!(policies.iter().sum::<usize>(), week.policy_leaves, "{policies:?}");
         eprintln!("{} releases, {decisions} decisions, {} POLICY leaves", week.releases, week.policy_leaves);
 
-        // The hub with the most changes, against somebody who digests the altered file anew.
+        // Tamper with the bundle that has the most policy changes, recomputing each altered file's digest.
         let bundle = InMemory::load(&exported[0], 1 << 16, 1 << 30).unwrap();
         let mut dice = Dice::new(seed ^ 1);
-        // Policy bundles; and decision tables, in which inputs stand before answers.
+        // Target the policy bundles, and the decision tables, whose inputs precede their results.
         for kind in ["policy/", "/audit/"] {
             let paths: Vec<&String> = bundle.0.keys().filter(|path| path.contains(kind)).collect();
             for _ in 0..FLIPS {

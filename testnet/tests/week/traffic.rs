@@ -57,7 +57,7 @@ impl Dice {
     }
 }
 
-/// What is left of it.
+/// The results of the simulated week.
 pub(crate) struct Week {
     pub(crate) consortium: ConsortiumId,
     /// A bundle of each hub.
@@ -93,7 +93,7 @@ impl Week {
                     agreed = Some(bundle);
                     0..hubs.len()
                 }
-                // Two hubs adopt a national bundle, one of them its successor, and goes back.
+                // Two hubs adopt a national bundle; one of them then updates it and rolls back.
                 2 | 3 | 5 => {
                     let version = if day == 3 { 2 } else { 1 };
                     let text = NATIONAL[version as usize - 1];

@@ -1,4 +1,4 @@
-//! What a hub does with its own log: drives the writer of its node, and that of a second process if there is one.
+//! Drives the writer of the hub's own log, and the duplicate writer if there is one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -51,13 +51,13 @@ impl Hub {
         queue_is_empty && self.node.as_ref().is_some_and(|node| node.recovery.is_none() && writer(&node.writer))
     }
 
-    /// Whether its neighbours alone do not open its gate.
+    /// Whether the start-up check needs responses from more hubs than the neighbours.
     pub(in super::super) fn asks_everybody(&self) -> bool {
         let waits = |node: &Node| node.writer.as_ref().is_none_or(|writer| !writer.gate_is_open());
         self.node.as_ref().is_some_and(|node| node.asks_everybody && waits(node))
     }
 
-    /// A good fence opens the gate by itself after a while. Where it is still closed then, more than the neighbours are needed.
+    /// Extends the start-up check to all hubs if it is still waiting after the time in which a valid fence would have passed it.
     pub(super) fn mind_gate(&mut self) {
         let now = self.now;
         let Some(node) = self.node.as_mut().filter(|node| !node.asks_everybody) else { return };
@@ -73,7 +73,7 @@ impl Hub {
         writer.is_none_or(|writer| writer.is_idle() || !writer.gate_is_open())
     }
 
-    /// Writes what the heartbeat owes, one leaf after the other.
+    /// Appends the next heartbeat leaf that is due.
     pub(super) fn beat(&mut self, surroundings: &Surroundings) {
         let no = self.no;
         let now = self.wall();
@@ -82,7 +82,7 @@ impl Hub {
             return;
         }
         let complete = (0..).map(HubNo).zip(&self.disk.mirrors).filter(|(_, mirror)| mirror.is_complete());
-        // What is frozen is confirmed no further.
+        // Frozen logs are no longer confirmed.
         let engine = &node.engine;
         let heads = complete.filter_map(|(log, mirror)| mirror.newest(log));
         let heads = heads.filter(|head| engine.frozen_at(&head.log).is_none());
@@ -94,27 +94,24 @@ impl Hub {
         }
     }
 
-    /// A writer wanted to be woken.
     pub(super) fn wake(&mut self, surroundings: &Surroundings, boot: Boot) {
         self.with_boot(surroundings, boot, |writer, desk, acts| writer.tell(desk, WriterInput::Tick, acts));
     }
 
-    /// Two operators say that nothing was released that this disk lacks.
+    /// Overrides the start-up check, as two operators can.
     pub(super) fn open_gate(&mut self, surroundings: &Surroundings) {
         self.with_writer(surroundings, Seat::Node, |writer, desk, acts| writer.tell(desk, WriterInput::Override, acts));
     }
 
-    /// The disk is done.
     pub(super) fn disk_done(&mut self, surroundings: &Surroundings, boot: Boot) {
         self.with_boot(surroundings, boot, LogWriter::disk_done);
     }
 
-    /// The token is done.
     pub(super) fn token_done(&mut self, surroundings: &Surroundings, boot: Boot) {
         self.with_boot(surroundings, boot, LogWriter::token_done);
     }
 
-    /// Lets a writer do something, and does what it wants then.
+    /// Runs `work` on a writer, then performs the actions that it requested.
     pub(super) fn with_writer(
         &mut self,
         surroundings: &Surroundings,
@@ -130,7 +127,7 @@ impl Hub {
         self.act(surroundings, seat, acts);
     }
 
-    /// A package of the own log came.
+    /// Handles a package of the hub's own log during recovery.
     pub(super) fn pulled(&mut self, bytes: &[u8]) {
         let no = self.no;
         let now = self.now;
@@ -139,7 +136,7 @@ impl Hub {
         }
     }
 
-    /// An answer with entries of the own log ended. Whoever gave nothing is not asked again at once.
+    /// Handles the end of a recovery response. Asks the same peer for more only if it made progress.
     pub(super) fn pull_ended(&mut self, surroundings: &Surroundings, from: HubNo) {
         let recovery = self.node.as_ref().and_then(|node| node.recovery.as_ref());
         if recovery.is_some_and(Recovery::has_progressed) {
@@ -276,7 +273,7 @@ impl Hub {
     fn pull_back(&mut self, surroundings: &Surroundings, seat: Seat, peer: HubNo, head: Head) {
         self.report(Fact::Behind { peer, head });
         let now = self.now;
-        // A second process is no node of its own: it stops, and people end it.
+        // Only the node recovers. A duplicate writer halts until an operator stops it.
         let (Seat::Node, Some(told)) = (seat, self.told.get(&peer).cloned()) else { return };
         let own = self.disk.own.read();
         let from = own.pending.as_ref().map_or(&own.frontier, |pending| &pending.before).clone();
@@ -286,7 +283,7 @@ impl Hub {
         }
     }
 
-    /// The pulled leaves take their place; what was persisted or queued and is not among them is appended again.
+    /// Adopts the recovered leaves, and queues again any unsigned local leaves that they do not include.
     fn finish_recovery(&mut self, surroundings: &Surroundings) {
         let Some(recovery) = self.node.as_mut().and_then(|node| node.recovery.take()) else { return };
         let before = self.disk.own.read().signed.map_or(0, |head| head.size.0);
@@ -321,7 +318,7 @@ impl Hub {
     }
 }
 
-/// What was accepted and has no signed head: the pending flush first, then the queue. HEADS are made anew.
+/// Returns accepted but unsigned leaves: the pending flush, then the queue. Omits HEADS leaves, which are regenerated.
 fn unsigned(own: &OwnLog) -> impl Iterator<Item = Queued> + '_ {
     let pending = own.pending.iter().map(|pending| Queued { entries: pending.entries.clone(), urgent: false });
     let lasting = |entry: &&Arc<Entry>| entry.leaf.kind != LeafKind::Heads;

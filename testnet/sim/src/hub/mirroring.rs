@@ -24,7 +24,6 @@ use super::super::surroundings::Surroundings;
 use super::{ANSWER_MS, Hub, Seat};
 
 impl Hub {
-    /// Something arrived over an open session.
     pub(super) fn receive(&mut self, surroundings: &Surroundings, from: HubNo, body: Body) {
         let peer = from.id();
         match body {
@@ -93,7 +92,7 @@ impl Hub {
         let shelf = Shelf::new(surroundings, self.no, &self.disk);
         for output in node.engine.step(now, input, &shelf) {
             if self.node.is_none() {
-                // Power failed while the writer dealt with one of them.
+                // Power failed while an earlier output was handled.
                 return;
             }
             match output {
@@ -159,7 +158,7 @@ impl Hub {
         }
     }
 
-    /// Asks a peer what it holds of this hub's log, while that matters.
+    /// Asks a peer for its checkpoint of this hub's log, if a start-up check is still running.
     pub(super) fn ask_checkpoint(&mut self, surroundings: &Surroundings, peer: HubNo) {
         let opens = |writer: &Option<LogWriter>| writer.as_ref().is_some_and(LogWriter::gate_is_open);
         let node_waits = self.node.as_ref().is_some_and(|node| !opens(&node.writer));
@@ -169,7 +168,7 @@ impl Hub {
         }
     }
 
-    /// Ends a round of questions for the own log's head once all had time to answer, and begins the next one.
+    /// Starts a new round of checkpoint requests once the previous one has timed out.
     pub(super) fn ask_again(&mut self, surroundings: &Surroundings) {
         let peers = self.card.peers();
         if self.now >= self.asked_at + ANSWER_MS && !peers.is_empty() {
@@ -178,22 +177,21 @@ impl Hub {
         }
     }
 
-    /// After a start, the own log's newest head is to be shown again.
+    /// Advertises the newest signed head after a restart.
     pub(super) fn show_signed(&mut self) {
         if let Some(head) = self.newest_signed() {
             self.show_own(head);
         }
     }
 
-    /// The own log has a new head to show.
+    /// Advertises a new head of the hub's own log.
     pub(super) fn show_own(&mut self, head: Head) {
-        // Who freezes its log shows nothing new.
+        // A malicious hub may keep advertising an old head.
         if self.liar.as_ref().is_none_or(|liar| liar.told_size(head.size.0) == head.size.0) {
             self.holdings.advance(LogHead { log: self.no.log(), size: head.size, root: head.root });
         }
     }
 
-    /// The disk as others may ask for it.
     pub(super) fn shelf<'a>(&'a self, surroundings: &'a Surroundings) -> Shelf<'a> {
         Shelf::new(surroundings, self.no, &self.disk)
     }
@@ -221,7 +219,7 @@ impl Hub {
         self.newest_signed().map_or(0, |head| head.size.0)
     }
 
-    /// Peers reach a second process like the first.
+    /// The newest head signed by either writer, since peers can reach both.
     fn newest_signed(&self) -> Option<Head> {
         let processes = [Some(&self.disk.own), self.twin.as_ref().map(|twin| &twin.own)];
         processes.into_iter().flatten().filter_map(|own| own.read().signed).max()
@@ -273,7 +271,7 @@ impl Hub {
     }
 }
 
-/// The disk as the engine reads it.
+/// Read-only view of a hub's stored logs, for the sync engine.
 pub(super) struct Shelf<'a> {
     surroundings: &'a Surroundings,
     no: HubNo,
@@ -281,7 +279,7 @@ pub(super) struct Shelf<'a> {
     mirrors: &'a [Mirror],
 }
 
-/// One log on it.
+/// Read-only view of one stored log.
 pub(super) struct Volume<'a> {
     surroundings: &'a Surroundings,
     log: HubNo,
@@ -295,7 +293,6 @@ impl<'a> Shelf<'a> {
         Self { surroundings, no, own, mirrors: &disk.mirrors }
     }
 
-    /// What is there of a log.
     pub(super) fn volume(&self, log: &LogId) -> Option<Volume<'a>> {
         let log = HubNo::of_log(log);
         let mirror = self.mirrors.get(log.index())?;
@@ -306,7 +303,6 @@ impl<'a> Shelf<'a> {
 }
 
 impl Volume<'_> {
-    /// Which history it is.
     pub(super) const fn branch(&self) -> BranchNo {
         self.branch
     }

@@ -1,4 +1,4 @@
-//! What a hub does about logs that signed two histories: the engine convicts, the disk remembers, the own log says so.
+//! Stores fork evidence and records it in the hub's own log.
 
 use cresset_protocol::ids::{Binding, LogId, TreeSize};
 use cresset_protocol::log::evidence::{EvidenceShare, LeafPath};
@@ -14,7 +14,7 @@ use super::super::surroundings::Surroundings;
 use super::{Hub, Seat};
 
 impl Hub {
-    /// Up to which size this hub counts a log; `None` if it knows of no fork.
+    /// The size at which this hub froze `log`, or `None` if it knows of no fork.
     pub(in super::super) fn frozen_at(&self, log: &LogId) -> Option<TreeSize> {
         self.node.as_ref().and_then(|node| node.engine.frozen_at(log))
     }

@@ -1,4 +1,4 @@
-//! One of everything that a hub keeps, and how it looks from outside.
+//! Creates one of each kind of hub state, and compares it before and after the disk loss.
 
 use std::path::Path;
 
@@ -23,7 +23,7 @@ const CONTACTS: &str = "[[contact]]\nrole = \"duty-officer\"\nname = \"Duty desk
 
 /// What Austria held when it was backed up.
 pub(super) struct Holdings {
-    /// Its API key and the certificate that it pins are from before the loss.
+    /// Uses the API key and pinned certificate from before the loss.
     client: Client,
     runtime: Runtime,
     /// Own and received, TLP:GREEN and TLP:RED.
@@ -68,7 +68,8 @@ impl Holdings {
         Ok(holdings)
     }
 
-    /// Everything looks as it did, and the publish on hold waits for a person: it may have been cancelled after the backup.
+    /// Checks that the state is unchanged, and that the delayed publish now needs an operator, since it may have been cancelled
+    /// after the backup.
     pub(super) fn check(&self, hub: Hub<'_>) -> Result<()> {
         for (before, now) in self.seen.iter().zip(self.look(hub)?) {
             ensure!(*before == now, "before the loss: {before}\nnow: {now}");

@@ -1,4 +1,4 @@
-//! Looks for the samples' TLP:RED word with every command and on every route that gives content.
+//! Searches every command output and API route for the canary word in the samples' TLP:RED parts.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ const RETURN_FORMATS: [&str; 5] = ["json", "csv", "text", "suricata", "stix2"];
 const VISITS_MAX: usize = 500;
 
 pub(super) fn check(story: &Story, network: &Network<'_>, uuids: &[String]) -> Result<()> {
-    // At the publisher the same search must find it, or it would prove nothing.
+    // Positive control: the search must find the canary at the publisher.
     let (at_home, _) = search(network.hub(PUBLISHER), uuids)?;
     let shown = at_home.iter().filter(|place| place.starts_with("show ")).count();
     ensure!(shown == uuids.len(), "only {shown} samples show it at their own hub");
@@ -32,7 +32,7 @@ pub(super) fn check(story: &Story, network: &Network<'_>, uuids: &[String]) -> R
     Ok(())
 }
 
-/// The answers that have the word, and how many there were in all.
+/// Returns the requests whose response contains the canary, and the total number of requests.
 fn search(hub: Hub<'_>, uuids: &[String]) -> Result<(Vec<String>, usize)> {
     let mut answers = Vec::new();
     let others = ["list", "held", "review list", "log AT --limit 200", "search *.example"].map(str::to_owned);
@@ -47,7 +47,7 @@ fn search(hub: Hub<'_>, uuids: &[String]) -> Result<(Vec<String>, usize)> {
     Ok((answers.into_iter().filter(|(_, text)| text.contains(CANARY)).map(|(place, _)| place).collect(), asked))
 }
 
-/// Each described route without a parameter, those that take an object's UUID, and what TAXII's and CSAF's lists lead to.
+/// Fetches every OpenAPI route with no parameter or an object UUID, and follows the links in TAXII and CSAF listings.
 async fn crawl(client: &Client, uuids: &[String]) -> Result<Vec<(String, String)>> {
     let description: Value = serde_json::from_slice(&client.get("openapi.json").await?)?;
     let paths = description["paths"].as_object().into_iter().flatten().filter(|(_, item)| item.get("get").is_some());
@@ -77,7 +77,7 @@ async fn crawl(client: &Client, uuids: &[String]) -> Result<Vec<(String, String)
     Ok(answers)
 }
 
-/// Paths on this hub that an answer names.
+/// Paths on this hub that a response names.
 fn links(target: &str, text: &str) -> Vec<String> {
     let document: Value = serde_json::from_str(text).unwrap_or_default();
     let ids =

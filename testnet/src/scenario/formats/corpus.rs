@@ -1,4 +1,4 @@
-//! Each file of the shared corpus comes out equal at the other hub, or does not for a reason that is listed here.
+//! Checks that each corpus file arrives unchanged at the other hub, or fails for a listed reason.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -124,7 +124,7 @@ async fn compare(network: &Network<'_>, format: &str, path: &Path, object: &Obje
     Ok(outcome)
 }
 
-/// The objects or events of some documents, without the bundle, batch or list around them: a hub gives each its own.
+/// Extracts objects or events from their bundle, batch or list, because a hub generates its own wrapper.
 fn members(documents: Vec<Value>, key: &str) -> Vec<Value> {
     let of =
         |document: Value| document.get(key).unwrap_or(&document).as_array().cloned().unwrap_or_else(|| vec![document]);

@@ -1,4 +1,4 @@
-//! The large events, and what has to come out of them.
+//! Generates the large events, and checks the received copies.
 
 use std::collections::BTreeSet;
 
@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use crate::fixture;
 
 pub(super) const ATTRIBUTES: usize = 200_000;
-/// Of a redacted event one in so many attributes stays at home.
+/// In the redacted event, one attribute in this many is withheld.
 const KEPT_ONE_IN: usize = 1_000;
-/// What each server numbers for itself.
+/// Fields that each MISP server assigns locally.
 const LOCAL_FIELDS: [&str; 2] = ["id", "event_id"];
 
 /// How an event travels.
@@ -22,7 +22,7 @@ pub(super) enum Event {
     Fetched,
     /// A MISP server pushes it, another one pulls.
     Whole,
-    /// Each value comes with its salt: three times as much.
+    /// Some attributes are withheld, so each value is sent with its salt, which triples the size.
     Redacted,
 }
 
@@ -48,14 +48,14 @@ impl Event {
         event.to_string().replacen(r#""Attribute":[]"#, &format!(r#""Attribute":[{}]"#, attributes.join(",")), 1)
     }
 
-    /// Makes sure that an answer has every attribute that may leave, field by field, and no other. Gives their number.
+    /// Checks that the response has exactly the releasable attributes, unchanged. Returns their number.
     pub(super) fn compare(self, answer: &[u8]) -> Result<usize> {
         let answer: Answer<'_> = serde_json::from_slice(answer)?;
         let mut missing: BTreeSet<usize> = (0..ATTRIBUTES).filter(|n| !self.keeps(*n)).collect();
         for text in &answer.event.attribute {
             let came: Value = serde_json::from_str(text.get())?;
             let n = came["comment"].as_str().and_then(|comment| comment.strip_prefix("sample ")?.parse().ok());
-            let n = n.filter(|n| missing.remove(n)).with_context(|| format!("this should not have come: {came}"))?;
+            let n = n.filter(|n| missing.remove(n)).with_context(|| format!("unexpected attribute: {came}"))?;
             let went = self.attribute(n);
             let mut fields =
                 went.as_object().into_iter().flatten().filter(|(key, _)| !LOCAL_FIELDS.contains(&key.as_str()));

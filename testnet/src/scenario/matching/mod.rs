@@ -23,7 +23,7 @@ const AUSTRIA: usize = 0;
 const LUXEMBOURG: usize = 1;
 const ESTONIA: usize = 2;
 const FRANCE: usize = 3;
-/// Each holder, and the step at which it has indicators. Some are at both, and some at neither.
+/// Each holder with its stride through the indicator list, so that some values are at both and some at neither.
 const HOLDERS: [(usize, usize); 2] = [(LUXEMBOURG, 2), (ESTONIA, 3)];
 const REASON: &str = "case Nightjar";
 const WAIT: &str = "--wait=90s";
@@ -33,23 +33,22 @@ const UNHELD: &str = "unheard-of.example.org";
 
 struct Scene<'a> {
     story: &'a Story,
-    /// For the lists of values, which must not lie in a hub's folder.
+    /// For the lists of values, which must not lie in a hub's directory.
     directory: &'a Path,
     hubs: Consortium<'a>,
     indicators: Vec<Indicator>,
 }
 
-/// Runs the scenario in a new directory.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = consortium::lay_out(directory, "hubs", &["AT", "LU", "EE", "FR"])?;
     let story = Story::new();
     println!("Private matching: Austria asks, Luxembourg and Estonia hold values, and France lacks the role.");
-    let hubs = story.step("Found a consortium", || Consortium::start("hubs", &programs, &topology))?;
+    let hubs = story.step("Create a consortium", || Consortium::start("hubs", &programs, &topology))?;
     let mut scene = Scene { story: &story, directory, hubs, indicators: indicators::collect()? };
     let object = story.step("Two hubs consent, and offer values", || scene.offer())?;
     let query = story.step("The results equal a plain intersection", || scene.intersect())?;
-    story.step("The holders have no asked value", || scene.search_holders(&query))?;
+    story.step("The holders learn none of the queried values", || scene.search_holders(&query))?;
     story.step("Austria reveals a value", || scene.reveal(&object))?;
     story.step("A withdrawn value stops matching", || scene.withdraw(&object))?;
     story.step("Estonia is away, and then approves each query", || scene.approve())?;
@@ -67,7 +66,7 @@ impl Scene<'_> {
         self.indicators.iter().step_by(step)
     }
 
-    /// Gives the UUID of the object with [`HELD`].
+    /// Returns the UUID of the object with [`HELD`].
     fn offer(&mut self) -> Result<String> {
         matching::give_roles(&mut self.hubs, FRANCE)?;
         self.hubs.hub(LUXEMBOURG).site.append_config("[matching]\nper_day_for = { EE = 16 }")?;
@@ -91,7 +90,7 @@ impl Scene<'_> {
 
     fn intersect(&self) -> Result<Query> {
         let file = self.directory.join("asked.txt");
-        // Not in step with the holders, so that each spelling meets each other one.
+        // Vary the spelling at a different period than the holders, to cover every combination.
         let asked = Vec::from_iter(self.indicators.iter().enumerate().map(|(n, it)| it.spelt(n / 6)));
         std::fs::write(&file, asked.join("\n"))?;
         let query = self.ask(AUSTRIA, &["--file", &file.to_string_lossy(), "--reason", REASON, WAIT])?;
@@ -244,12 +243,15 @@ impl Scene<'_> {
         let listed = ask(&["matches", "--json"])?;
         let queries = audit::rows(&listed, &["message", "asker", "holder", "size", "object"])?;
         for holder in ["LU", "EE"] {
-            ensure!(queries.contains(&format!("query AT {holder} 1024 {}", query.id)), "it lists {queries:?}");
+            ensure!(
+                queries.contains(&format!("query AT {holder} 1024 {}", query.id)),
+                "unexpected output: {queries:?}"
+            );
         }
         let messages = audit::rows(&listed, &["message", "asker", "holder"])?;
         let count = |message: &str| messages.iter().filter(|listed| *listed == message).count();
         let counts = ["query EE LU", "answer EE LU", "refusal EE LU", "refusal AT EE"].map(count);
-        ensure!(counts == [3, 1, 2, 1], "it lists {messages:?}");
+        ensure!(counts == [3, 1, 2, 1], "unexpected output: {messages:?}");
         let mut values = self.indicators.iter().map(|it| it.plain.as_str()).chain([HELD, UNHELD, REASON]);
         ensure!(!values.any(|value| listed.contains(value)), "the auditor sees a value");
         self.story.quote(audit::without_evidence(&ask(&["matches", "--daily"])?));
@@ -258,7 +260,7 @@ impl Scene<'_> {
     }
 }
 
-/// In how many objects and queues a hub finds a value when it looks through all that it can decrypt.
+/// Counts the objects and queue items in which `cresset subject find` finds a value.
 fn places_of(hub: Hub<'_>, value: &str) -> Result<usize> {
     let output = hub.run(&["--json", "subject", "find", value], &[0, NOT_FOUND])?;
     let report: Value = serde_json::from_slice(&output.stdout)?;

@@ -1,4 +1,4 @@
-//! Schemathesis makes calls from the API's own description, right ones and wrong ones, and holds the answers against it.
+//! Schemathesis generates valid and invalid requests from the OpenAPI description, and validates the responses.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,16 +11,16 @@ use crate::hub::Hub;
 use crate::process::run as run_program;
 use crate::story::Story;
 
-/// Nothing fails at the server, and whatever it answers is what the description says.
+/// No server errors, and every response conforms to the description.
 const CHECKS: &str = "not_a_server_error,status_code_conformance,content_type_conformance,response_headers_conformance,\
                       response_schema_conformance";
 /// Drawn at random for each operation and kind of data.
 const EXAMPLES_MAX: &str = "4";
-/// Most of a call's time is the padding of "not found", not work.
+/// Several workers help because calls mostly wait out the deliberate delay of 404 responses.
 const WORKERS: &str = "6";
 const CASES_MIN: u64 = 1_000;
 
-/// As accounts of several kinds, so that calls get past the door and into the handlers; the first also sends every kind of wrong value.
+/// Several kinds of account, so that requests pass authorisation. The first also runs the coverage phase.
 const CALLERS: [(&str, &str, &str); 3] = [
     ("fuzz@hub.example", "--kind person --publishes", "coverage,fuzzing"),
     ("fuzz@grid.example", "--kind constituent --need-to-know --contributes --administers", "fuzzing"),

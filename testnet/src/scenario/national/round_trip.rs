@@ -22,7 +22,7 @@ struct Done {
     values: usize,
 }
 
-/// The program compares, and names each exception with its reason.
+/// The script does the comparison, and lists each allowed difference with its reason.
 pub(super) fn compare(story: &Story, client: &Client<'_>, elsewhere: &Hub<'_>) -> Result<()> {
     let corpus = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default().join(CORPUS);
     if !corpus.is_dir() {

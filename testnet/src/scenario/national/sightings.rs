@@ -1,4 +1,4 @@
-//! Sightings go from one hub's analysts to the owner of the event, and Suricata takes the rules that a hub makes.
+//! Sightings reach the event's owner, and Suricata loads the rules that a hub generates.
 
 use std::path::Path;
 use std::process::Command;
@@ -17,7 +17,7 @@ use crate::story::Story;
 const PROGRAM: (&str, &str) = ("pymisp_sightings.py", include_str!("../../../clients/pymisp_sightings.py"));
 const SURICATA: &str = "suricata";
 
-/// Whatever a network shows, once, with signs that mean something in a rule.
+/// One value of each network attribute type, with characters that are special in Suricata rules.
 const DETECTED: [(&str, &str); 13] = [
     ("ip-dst", "198.51.100.7"),
     ("ip-src", "2001:db8::/48"),
@@ -33,7 +33,7 @@ const DETECTED: [(&str, &str); 13] = [
     ("filename", "invoice; \u{202e}fdp.exe"),
     ("email-attachment", "a b:c.doc"),
 ];
-/// Rules for them.
+/// Number of rules expected for `DETECTED`.
 const RULES: usize = 23;
 
 #[derive(Debug, Deserialize)]
@@ -64,11 +64,14 @@ pub(super) fn tell(story: &Story, client: &Client<'_>, owner: &Hub<'_>, event: &
             "rules": rules,
         }),
     )?;
-    story.say(&format!("{:.0} s until the event's owner heard what was seen, and nobody who may not.", done.seconds));
+    story.say(&format!(
+        "The sightings reached the event's owner in {:.0} s, and no unauthorised account.",
+        done.seconds
+    ));
     check_rules(story, &rules, client.directory)
 }
 
-/// Somebody whom the hub serves, of an organisation of their own.
+/// Adds a constituent from an unrelated organisation.
 fn add_outsider(hub: &Hub<'_>) -> Result<Added> {
     let options = ["--organisation", "Shop", "--kind", "constituent"];
     let output =
@@ -92,7 +95,7 @@ fn publish_detected(client: &Client<'_>) -> Result<()> {
     eventually("the event to be there", ARRIVAL_DEADLINE, || Ok(client.hub.show(&uuid)?.map(drop)))
 }
 
-/// Suricata itself reads the rules, and stops at the first one that it does not take.
+/// Has Suricata load the rules, which fails at the first invalid one.
 fn check_rules(story: &Story, rules: &Path, directory: &Path) -> Result<()> {
     let text = std::fs::read_to_string(rules)?;
     let count = text.lines().filter(|line| line.starts_with("alert ")).count();
@@ -102,7 +105,7 @@ fn check_rules(story: &Story, rules: &Path, directory: &Path) -> Result<()> {
     }
     let mut test = Command::new(SURICATA);
     test.args(["-T", "--init-errors-fatal", "-l"]).arg(directory).arg("-S").arg(rules);
-    run_program(&mut test, &[0]).context("Suricata does not take the rules")?;
-    story.say(&format!("Suricata takes all {count} rules."));
+    run_program(&mut test, &[0]).context("Suricata rejects the rules")?;
+    story.say(&format!("Suricata accepts all {count} rules."));
     Ok(())
 }

@@ -11,7 +11,7 @@ use crate::fixture;
 use crate::story::Story;
 
 const READS: (&str, &str) = ("stix_reads.py", include_str!("../../../clients/stix_reads.py"));
-/// What the validator checks with, among the shared test data: its package comes without.
+/// Path of the STIX schemas in the test data. The validator's package does not include them.
 const SCHEMAS: &str = "corpus/stix21/json-schemas/schemas";
 
 /// Who reads, with which options of `cresset account add`, and the layers that it sees.

@@ -15,7 +15,6 @@ const WRITES: (&str, &str) = ("pymisp_writes.py", include_str!("../../../clients
 const PUSHES: (&str, &str) = ("misp_server_pushes.py", include_str!("../../../clients/misp_server_pushes.py"));
 /// What a real MISP server sent and got, among the shared test data.
 const TRANSCRIPT: &str = "transcripts/misp_B_syncs_with_A.md";
-/// Whom the hub serves.
 const CONSTITUENT: &str = "Grid SOC";
 
 #[derive(Debug, Deserialize)]
@@ -79,7 +78,7 @@ fn push(story: &Story, client: &Client<'_>) -> Result<()> {
     let server = add_account(&client.hub, "push@hub.example", "--kind organisation --publishes")?;
     let done: Repeated = client.run(PUSHES, json!({ "key": server.key, "transcript": transcript }))?;
     story.say(&format!(
-        "{} calls of a real MISP 2.5 that pushes repeated: the answers have the shapes that it knows.",
+        "Replayed {} push calls of a real MISP 2.5: all responses have the expected structure.",
         done.repeated
     ));
     Ok(())

@@ -1,4 +1,4 @@
-//! The hub moves to another token: the old one stays plugged in until the last of its keys has had its time.
+//! Moves a hub to a new token. The old token stays attached until its last key is retired.
 
 use super::*;
 use crate::token;

@@ -1,4 +1,4 @@
-//! What happens to a hub, and what must be true afterwards.
+//! Simulated failures of a hub, and the checks after each recovery.
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -16,14 +16,13 @@ use crate::topology::Topology;
 /// Events published between a backup and the accident, and again after it.
 const EVENTS: usize = 3;
 
-/// A running network to which things happen.
 pub(super) struct Accidents<'s, 'n, 'a> {
     pub(super) story: &'s Story,
     pub(super) programs: &'a Programs,
     pub(super) topology: &'a Topology,
     pub(super) network: &'n mut Network<'a>,
     random: SeededRandom,
-    /// Counts names: no two events, backups or twins share one.
+    /// Counter for unique names of events, backups and node copies.
     names: usize,
 }
 
@@ -38,7 +37,7 @@ impl<'s, 'n, 'a> Accidents<'s, 'n, 'a> {
         Self { story, programs, topology, network, random, names: 0 }
     }
 
-    /// Lets an accident happen to seeded hubs.
+    /// Applies a failure to randomly chosen hubs.
     pub(super) fn each(
         &mut self,
         title: &str,
@@ -50,7 +49,7 @@ impl<'s, 'n, 'a> Accidents<'s, 'n, 'a> {
         self.to(&victims, title, accident)
     }
 
-    /// Lets an accident happen to one hub after the other.
+    /// Applies a failure to each of `victims` in turn.
     pub(super) fn to(
         &mut self,
         victims: &[usize],
@@ -72,7 +71,7 @@ impl<'s, 'n, 'a> Accidents<'s, 'n, 'a> {
         self.old(victim, |backup, data| disk::restore(&backup.join("db"), &data.join("db")))
     }
 
-    /// What the guide warns of: the fence fits the old database, so that only a peer can tell.
+    /// Restores the fence together with the database, so that only a peer can detect the rollback.
     pub(super) fn old_directory(&mut self, victim: usize) -> Result<String> {
         self.old(victim, disk::restore)
     }
@@ -90,7 +89,7 @@ impl<'s, 'n, 'a> Accidents<'s, 'n, 'a> {
         let back = began.elapsed();
         self.check(victim, &before)?;
         Ok(format!(
-            "{} leaves of the time since are back; it signs again after {:.1} s",
+            "recovered {} newer leaves; signing again after {:.1} s",
             before.leaf_hashes().len(),
             back.as_secs_f64()
         ))
@@ -106,7 +105,7 @@ impl<'s, 'n, 'a> Accidents<'s, 'n, 'a> {
         Ok(format!("published last; all sign again after {:.1} s", back.as_secs_f64()))
     }
 
-    /// Stops a hub, copies its folder with keys and data, starts it again.
+    /// Stops a hub, copies its directory with keys and data, starts it again.
     pub(super) fn backup(&mut self, victim: usize) -> Result<PathBuf> {
         let backup = self.topology.root.join(self.name("backup"));
         self.network.stop(victim)?;
@@ -135,7 +134,7 @@ impl<'s, 'n, 'a> Accidents<'s, 'n, 'a> {
     }
 }
 
-/// Publishes a few small events and insists on their acknowledgement.
+/// Publishes a few small events, and fails unless they are acknowledged.
 pub(super) fn publish(network: &Network<'_>, n: usize, directory: &Path, name: &str) -> Result<Promises> {
     let mut promises = Promises::default();
     for file in crash::write_events(directory, name, EVENTS)? {

@@ -1,4 +1,4 @@
-//! A consortium of one hub: nobody can confirm its log or give anything back, so that it only crashes.
+//! Crash test for a consortium of one hub. Restores are not tested, because there is no peer to recover from.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The one accident that no hub can heal alone: a restored hub signs while nobody is there to tell it.
+//! A restored hub signs while no peer is reachable, and so forks its log.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::story::Story;
 use crate::topology::Topology;
 
 const VICTIM: usize = 0;
-/// How long the gate of a lonely hub, the news of a contradiction and a publish that is made again may take.
+/// Timeout for an isolated hub's start-up check, for fork detection, and for republishing.
 const DEADLINE: Duration = Duration::from_secs(90);
 
 pub(super) fn run(
@@ -45,14 +45,14 @@ pub(super) fn run(
             crash::check_promises(network, VICTIM, &after)?;
             lose_everything(topology, network)?;
             crash::check_promises(network, VICTIM, &after)?;
-            // Its fence is new with this signature; without one a hub never signs alone.
+            // Publishing recreates the fence, without which an isolated hub never signs.
             publish(network, VICTIM, &topology.root, &format!("after-loss-{round}"))?;
             story.table(&[vec![
                 format!("{round:>3}"),
                 name.clone(),
                 format!(
-                    "goes on as {}, {:.0} s after asking for it; what stood on the fork is published again, and a lost \
-                     directory comes back",
+                    "continues as {} after {:.0} s; objects from the forked branch are republished, and a lost directory is \
+                     recovered",
                     back.origin,
                     back.took.as_secs_f64()
                 ),
@@ -62,7 +62,7 @@ pub(super) fn run(
     })
 }
 
-/// The recovery file and the welcome of the first day know the first generation only.
+/// Recovers with the original recovery file and welcome bundle, which know only the first log generation.
 fn lose_everything(topology: &Topology, network: &mut Network<'_>) -> Result<()> {
     network.wait_until_equal()?;
     network.kill(VICTIM)?;
@@ -72,7 +72,7 @@ fn lose_everything(topology: &Topology, network: &mut Network<'_>) -> Result<()>
     network.wait_until_connected()
 }
 
-/// Gives what was published on the branch that nobody else has.
+/// Forks the log. Returns the objects published on the branch that no peer has.
 fn fork(topology: &Topology, network: &mut Network<'_>, round: u64) -> Result<crash::Promises> {
     let data = topology.hubs[VICTIM].data();
     let backup = topology.root.join(format!("backup-fork-{round}"));

@@ -1,4 +1,4 @@
-//! A hub's data directory is gone; the token, the recovery file and the officers' welcome are left.
+//! Recovers a lost data directory from the token, the recovery file and the welcome bundle.
 
 use std::time::{Duration, Instant};
 

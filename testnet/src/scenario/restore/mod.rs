@@ -27,7 +27,7 @@ const OFFICERS: usize = 3;
 /// The hub whose directory is deleted.
 const LOSER: usize = 2;
 
-/// What can happen. Each can be told alone.
+/// The parts of the scenario, each of which can run on its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Part {
     /// Yesterday's database is restored; the fence is today's.
@@ -42,9 +42,9 @@ pub(crate) enum Part {
     Deleted,
     /// A log forks, and goes on in its next generation.
     Fork,
-    /// Restores and crashes where only one other hub can tell.
+    /// Restores and crashes in a consortium of two hubs.
     TwoHubs,
-    /// Crashes where nobody can tell.
+    /// Crashes in a consortium of one hub.
     OneHub,
 }
 
@@ -54,7 +54,7 @@ impl Part {
         [Self::Deleted, Self::Database, Self::Directory, Self::SecondNode, Self::Everybody, Self::Fork];
 }
 
-/// Tells the story, or some parts of it, in a new directory; every accident happens `rounds` times.
+/// Runs the selected parts, repeating each failure `rounds` times.
 pub(crate) fn run(directory: &Path, rounds: usize, seed: u64, only: &[Part]) -> Result<()> {
     // Disks are under test here, not tokens.
     let programs = Programs::with_keys_in_files()?;
@@ -99,7 +99,7 @@ fn three_hubs(
             Part::SecondNode => accidents.each("A second node has the same keys", rounds, Accidents::second_node)?,
             Part::Everybody => accidents.each(EVERYBODY, rounds, Accidents::everybody)?,
             Part::Deleted => {
-                // Always the same: the others keep its backups, and one that loses its own disk does not get them again.
+                // Always the same victim: a hub that loses its disk also loses the backups that it keeps for others.
                 let victims = vec![LOSER; rounds];
                 let kept = accidents.wait_for_backup(LOSER, &clock)?;
                 accidents.to(&victims, "A data directory is deleted", |accidents, victim| {

@@ -12,12 +12,12 @@ use crate::process::Lifetime;
 use crate::token;
 use crate::topology::{HubSite, Topology};
 
-/// How long a second node may take to find out that it is one, and that it is not any more.
+/// Timeout for the second node to notice that the first is running, or has stopped.
 const DEADLINE: Duration = Duration::from_secs(60);
 const NOTICED: &str = "another node is connected with this hub's keys";
 
 impl Accidents<'_, '_, '_> {
-    /// The second node waits, and goes on where the first one ends. Then the first comes back.
+    /// The second node waits, and takes over when the first is killed. Then the first returns.
     pub(super) fn second_node(&mut self, victim: usize) -> Result<String> {
         let backup = self.backup(victim)?;
         let mut published = self.publish(victim)?;
@@ -49,7 +49,7 @@ impl Accidents<'_, '_, '_> {
         ))
     }
 
-    /// The hub as the backup has it, with ports of its own.
+    /// Creates a copy of the hub from a backup, on different ports.
     fn twin(&mut self, victim: usize, backup: &Path) -> Result<HubSite> {
         let twin = self.topology.hubs[victim].twin(self.topology.root.join(self.name("twin")))?;
         std::fs::rename(backup, &twin.directory)?;
@@ -62,7 +62,7 @@ impl Accidents<'_, '_, '_> {
 fn wait_for_gate(second: &mut Network<'_>, is_it: impl Fn(&str) -> bool) -> Result<()> {
     second.wait(0, "the second node to find its place", DEADLINE, |hub| {
         let gate = hub.status()?.gate;
-        ensure!(is_it(&gate), "it says: {gate}");
+        ensure!(is_it(&gate), "unexpected output: {gate}");
         Ok(Some(()))
     })
 }

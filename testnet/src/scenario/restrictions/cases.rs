@@ -1,4 +1,4 @@
-//! One case for each way to take something away.
+//! One test case for each command that restricts something.
 
 use self::Loss::{Database, Everything};
 use self::Probe::{Accepts, Prints, Serves};
@@ -14,7 +14,7 @@ pub(super) enum Loss {
     Everything,
 }
 
-/// A question whose answer the order changes.
+/// A check whose result changes when the restriction is applied.
 #[derive(Clone, Debug)]
 pub(super) enum Probe {
     /// Whether a constituent with a need to know gets the value of this sample.
@@ -25,17 +25,17 @@ pub(super) enum Probe {
     Prints(&'static str, &'static str),
 }
 
-/// In its command lines, a leading `LU` selects that hub, and `$ID` stands for the value that `id` points to.
+/// A restricting command with its setup and probe. In commands, a leading `LU` selects that hub, and `$ID` is the value at `id`.
 #[derive(Clone, Debug)]
 pub(super) struct Case {
     /// Runs before the backup.
     pub(super) setup: Vec<String>,
-    /// A JSON pointer into the output of one of those.
+    /// A JSON pointer into the output of a setup command.
     pub(super) id: Option<&'static str>,
     /// Runs after the backup.
     pub(super) order: String,
     pub(super) probe: Probe,
-    /// The largest loss that it survives. After a larger one, `restore` must name the command.
+    /// The largest loss that the restriction survives. After a larger one, `restore` must name the command.
     pub(super) survives: Option<Loss>,
 }
 
@@ -65,18 +65,18 @@ impl Case {
         Self { survives: Some(loss), ..self }
     }
 
-    /// A decision about something that is not served either way. After a restore, a person is asked again.
+    /// Marks a decision that a restore may safely undo: nothing is served, and the operator is asked again.
     fn check_asked_again(self) -> Self {
         Self { survives: None, ..self }
     }
 }
 
-/// Orders after which the hub still reaches its peers.
+/// Restrictions that leave the hub connected to its peers.
 pub(super) fn connected() -> Vec<Case> {
     [block_lists(), objects(), accounts(), decisions()].concat()
 }
 
-/// Orders that cut the hub off, so that only the journal can bring them back.
+/// Restrictions that isolate the hub, so that only the journal can restore them.
 pub(super) fn isolating() -> Vec<Case> {
     vec![
         Case::new("peer block EE --reason test", Prints("status", "peer unblock EE")),

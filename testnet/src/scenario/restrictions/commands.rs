@@ -28,9 +28,9 @@ const TABLES: &[&str] = &[
 /// The commands of one crate that need no case.
 #[derive(Deserialize)]
 struct CommandTable {
-    /// Commands that read, set up, add or allow. A restore that undoes one of them serves nothing that was taken away.
+    /// Commands that read, set up, add or allow. Undoing them in a restore exposes nothing.
     not_restricting: Vec<String>,
-    /// Commands that are not run, each with one that survives in the same way: as a version, a withdrawal or a row of the journal.
+    /// Maps each untested command to a tested one that is persisted the same way: as a version, withdrawal or journal row.
     #[serde(default)]
     covered_by: BTreeMap<String, String>,
 }

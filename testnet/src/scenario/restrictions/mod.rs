@@ -1,5 +1,5 @@
-//! Backup, command and restore, for every command that takes something away. Either the restored hub serves what it did before the
-//! loss, or `cresset restore` has told the operator to repeat the command.
+//! Runs every restricting command between a backup and a restore. The restriction must survive, or `cresset restore` must tell the
+//! operator to repeat it.
 
 mod cases;
 mod commands;
@@ -45,7 +45,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let topology = &Topology::of_countries(directory, &["AT", "LU", "EE"], 3)?;
     let consortium = &founding::found(&story, programs, topology, None)?.consortium;
     let mut run = Run::start(programs, topology, consortium)?;
-    let orders = story.step("Back up, and give the orders", || run.give(&connected, "first"))?;
+    let orders = story.step("Back up, then apply the restrictions", || run.give(&connected, "first"))?;
     let later = run.network.hub(AT).publish(&run.directory.join("later.json"), &[])?;
     let served = run.served()?;
     // A contribution stays visible to the organisation of its author.
@@ -94,11 +94,11 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     run.network.stop_all()
 }
 
-/// A case whose order is given.
+/// A case whose command has been run.
 struct Order<'c> {
     case: &'c Case,
     id: String,
-    /// What its probe answers while the order is in force.
+    /// The probe's result while the restriction applies.
     expected: bool,
 }
 
@@ -142,7 +142,7 @@ impl<'a> Run<'a> {
         Ok(run)
     }
 
-    /// Sets the cases up, makes a backup, and gives each order, which must change the answer of its probe.
+    /// Sets up the cases, makes a backup, and runs each command, which must change the result of its probe.
     fn give<'c>(&mut self, cases: &'c [Case], backup: &str) -> Result<Vec<Order<'c>>> {
         let ids = cases.iter().map(|case| self.set_up(case)).collect::<Result<Vec<_>>>()?;
         self.network.wait_until_equal()?;

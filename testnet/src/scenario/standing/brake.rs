@@ -1,4 +1,4 @@
-//! What operators stop at one hub: another hub, or all releases. At once, and after a restart.
+//! Blocking a peer and the emergency stop take effect at once, and survive a restart.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ pub(super) fn run(story: &Story, topology: &Topology, network: &mut Network<'_>)
     for _ in 0..2 {
         let refused = output(network.hub(HERE).command(&["publish"]).arg(&third))?;
         let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-        ensure!(refused.status.code() == Some(6) && said.contains("wrong marking"), "it says {said}");
+        ensure!(refused.status.code() == Some(6) && said.contains("wrong marking"), "unexpected output: {said}");
         network.stop(HERE)?;
         network.restart(HERE)?;
     }
@@ -59,13 +59,13 @@ pub(super) fn run(story: &Story, topology: &Topology, network: &mut Network<'_>)
         ensure!(releases == 2, "it names {releases}");
         Ok(Some(()))
     })?;
-    story.say("A blocked hub has no session and is given nothing; a stopped hub refuses to publish. Both survive restarts, and end with an order.");
+    story.say("A blocked hub is disconnected and receives nothing; the emergency stop rejects publishes. Both survive restarts until an operator lifts them.");
     Ok(())
 }
 
 fn wait_for(network: &mut Network<'_>, country: &str, expected: (&str, &str)) -> Result<()> {
     network.wait(HERE, &format!("{country} to be {} and {}", expected.0, expected.1), DEADLINE, |hub| {
-        let peer = hub.peers()?.into_iter().find(|peer| peer.country == country).context("it is gone")?;
+        let peer = hub.peers()?.into_iter().find(|peer| peer.country == country).context("the peer is not listed")?;
         let is_so = (peer.standing.as_str(), peer.connection.as_str()) == expected;
         ensure!(is_so, "it is {}, {}", peer.standing, peer.connection);
         Ok(Some(()))

@@ -1,4 +1,4 @@
-//! How long it took until a hub was out, at each of the others.
+//! Measures how long each hub takes to disconnect a suspended or removed peer.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use anyhow::Result;
 use crate::load::percentile;
 use crate::story::Story;
 
-/// How soon after the push 99 in 100 connections should be cut. It is printed, not asserted: machines differ.
+/// Target p99 time from importing the statement to the disconnect. Only printed, because machines differ.
 const CUT_TARGET_MS: u64 = 10_000;
 
 /// One time for each run and each other hub.
@@ -19,7 +19,6 @@ impl Cuts {
         self.0.push(took);
     }
 
-    /// Tells the distribution.
     pub(super) fn tell(mut self, story: &Story) -> Result<()> {
         let median = percentile(&mut self.0, 50)?;
         let p99 = percentile(&mut self.0, 99)?;

@@ -1,4 +1,4 @@
-//! A hub's standing changes: one officer suspends it and lifts that, a quorum removes it. How soon does every other hub act?
+//! Suspends, reinstates and removes hubs, and measures how soon the other hubs react.
 
 mod brake;
 mod cuts;
@@ -22,22 +22,21 @@ use crate::story::Story;
 use crate::topology::Topology;
 
 const HUBS: usize = 10;
-/// An officer suspends a hub once in 30 days: with so many, each hub can be suspended five times.
+/// Each officer may suspend a given hub once in 30 days, so this allows five suspensions per hub.
 const OFFICERS: usize = 5;
 const REMOVALS: usize = 5;
-/// How long a hub is looked at before it counts as not acting at all.
+/// Timeout for a hub to disconnect the peer.
 const CUT_DEADLINE: Duration = Duration::from_secs(60);
-/// How long hubs may take to meet again, and to tell each other what was missed.
+/// Timeout for hubs to reconnect and catch up.
 const MEET_DEADLINE: Duration = Duration::from_secs(120);
-/// Lowest exit code of an audit that found a fault.
+/// Lowest exit code of an audit that failed verification.
 const FAULT_MIN: i32 = 20;
 
-/// Tells the story in a new directory.
 pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
     let programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = Story::new();
-    println!("Standing: {HUBS} hubs; officers suspend, reinstate and remove some of them. Seed {seed}.");
+    println!("Membership: officers suspend, reinstate and remove some of {HUBS} hubs. Seed {seed}.");
     let founded = founding::found(&story, &programs, &topology, None)?;
     let mut network = story.step("Start the hubs", || {
         let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
@@ -87,7 +86,7 @@ struct Suspended {
 }
 
 impl Tale<'_, '_> {
-    /// The pair of the first hub and the first officer; the others follow in `suspend_all`.
+    /// Has the first officer suspend the first hub. `suspend_all` covers the other pairs.
     fn stays_out(&mut self, story: &Story, cuts: &mut Cuts) -> Result<()> {
         let victim = 0;
         let neighbour = 1;
@@ -106,7 +105,8 @@ impl Tale<'_, '_> {
         }
         let country = self.topology.hubs[victim].country.clone();
         self.network.wait(neighbour, "the suspended hub to come back", MEET_DEADLINE, |hub| {
-            let peer = hub.peers()?.into_iter().find(|peer| peer.country == country).context("it is gone")?;
+            let peer =
+                hub.peers()?.into_iter().find(|peer| peer.country == country).context("the peer is not listed")?;
             ensure!(peer.standing == "suspended", "it is {}", peer.standing);
             ensure!(peer.connection != "connected", "it has a full session");
             Ok((peer.connection == "limited").then_some(()))
@@ -145,7 +145,7 @@ impl Tale<'_, '_> {
         self.push(victim, &statement, &["an officer suspends a hub", &id], cuts)?;
         for n in self.others(victim) {
             let peers = self.network.hub(n).peers()?;
-            let peer = peers.iter().find(|peer| peer.country == site.country).context("it is gone")?;
+            let peer = peers.iter().find(|peer| peer.country == site.country).context("the peer is not listed")?;
             let is_out = peer.standing == "suspended" && peer.connection != "connected";
             ensure!(is_out, "at hub {n} it is {}, {} (seed {})", peer.standing, peer.connection, self.seed);
         }
@@ -165,7 +165,7 @@ impl Tale<'_, '_> {
         let mut removed = Vec::new();
         let mut events = Vec::new();
         for number in 0..REMOVALS {
-            // The last ones stay, so that those who publish and verify are there to the end.
+            // Remove from the front, because the last hubs publish and verify.
             let victim = number;
             let site = &self.topology.hubs[victim];
             let chain = self.officers.remove(site)?;
@@ -178,7 +178,7 @@ impl Tale<'_, '_> {
             let got = released.filter(|hub| !hub.released.is_empty()).count();
             ensure!(got == HUBS - 1 - removed.len(), "{got} hubs were given an event after {} removals", removed.len());
             events.push(uuid);
-            // It has forgotten nothing, and tries everybody again.
+            // After a restart, the removed hub dials every peer again.
             self.network.stop(victim)?;
             self.network.restart(victim)?;
         }
@@ -194,7 +194,7 @@ impl Tale<'_, '_> {
         Ok(removed)
     }
 
-    /// Hands a file to some hub; measures until each other one has said so in its log and has no session with the victim.
+    /// Imports `file` at one hub, and measures how long each hub takes to log it and disconnect `victim`.
     fn push(&mut self, victim: usize, file: &Path, acted: &[&str], cuts: &mut Cuts) -> Result<()> {
         let id = self.ids[victim].clone();
         let messenger = self.messenger(victim);
@@ -210,9 +210,9 @@ impl Tale<'_, '_> {
         Ok(())
     }
 
-    /// Running hubs that are members, without one.
+    /// The remaining members, except `victim`.
     fn others(&self, victim: usize) -> Vec<usize> {
-        // Each version after the first has removed one, in the order of their numbers.
+        // Each roster version after the first removed one hub, in index order.
         let removed = usize::try_from(self.officers.version - 1).unwrap_or(HUBS);
         (removed..HUBS).filter(|n| *n != victim).collect()
     }
@@ -242,7 +242,7 @@ fn verify(
         bundles.push(bundle);
     }
     let replay = audit::replay(programs, &bundles, consortium, None)?;
-    ensure!(replay.code < FAULT_MIN, "the audit says {}:{}", replay.verdict, replay.findings());
+    ensure!(replay.code < FAULT_MIN, "the audit verdict is {}:{}", replay.verdict, replay.findings());
     story.say(&format!("{}: bundles of the {} hubs that stayed hold all {HUBS} logs.", replay.verdict, bundles.len()));
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Events with an attribute for each limit: how far each gets, what the auditors see, and what the files hold.
+//! Sends events with differently restricted attributes, and checks what the hubs, auditors and transfer files see.
 
 use std::path::PathBuf;
 
@@ -35,7 +35,7 @@ const RECEIVING_BRIDGE_RULE: &str = r#"@id("no-advertising")
 @words("the north takes nothing that was collected for advertising")
 forbid (principal, action == Action::"admit", resource) when { resource.purposes.contains("advertising") };
 "#;
-/// Without it, an account with need to know gets victims over an air gap.
+/// Without this rule, a need-to-know account would export victims over the air gap.
 const AUSTRIAN_RULE: &str = r#"@id("no-victims-to-machines")
 @words("identifies a victim: never exported")
 forbid (principal, action == Action::"export", resource) when { resource.role == "victim" };
@@ -102,7 +102,7 @@ impl Scene<'_> {
             let arrives = |hub: Hub<'_>| hub.show(&event.uuid);
             carry_until(&self.bridge, (&mut self.north.network, MEMBER), "the event", arrives)?;
             carry_until(&self.air_gap, (&mut self.inside.network, MEMBER), "the event", arrives)?;
-            // The senders have the canaries, or their absence elsewhere would prove nothing.
+            // Positive control: the senders must have the canaries.
             let at = |sender: usize| {
                 let layers = LAYERS.iter().map(|(layer, _)| *layer);
                 Vec::from_iter(layers.filter(|layer| sender == owner || !["red", "victim"].contains(layer))).join(" ")

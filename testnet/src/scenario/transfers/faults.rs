@@ -54,7 +54,7 @@ impl Scene<'_> {
             match CYCLE[n % CYCLE.len()] {
                 Change::Publish => {
                     self.publish_version(n, n)?;
-                    // Nothing but the resend may make the lost publication good.
+                    // Never change a lost object again, so that only the resend can repair it.
                     changeable.extend((fault != Some(Fault::Lost)).then_some(n));
                 }
                 Change::Revise => self.publish_version(*random.pick(&changeable), n)?,
@@ -110,7 +110,7 @@ impl Scene<'_> {
         carry_until(&self.bridge, (&mut self.north.network, BRIDGE), "the resend", |hub| {
             Ok(gaps(hub)?.is_empty().then_some(()))
         })?;
-        // They turn up after all, and must bring nothing back.
+        // Deliver the lost files late. They must not restore old or withdrawn versions.
         lost.iter().try_for_each(|parcel| self.bridge.deliver(parcel))?;
         self.wait_for_gaps(&BTreeSet::new())?;
         self.north.network.wait_until_equal()?;
@@ -151,7 +151,7 @@ impl Scene<'_> {
         })
     }
 
-    /// At the isolated hub, whose clock can jump without upsetting a peer.
+    /// Checks that bad files are set aside. Uses the isolated hub, whose clock can jump without affecting a peer.
     pub(super) fn set_aside(&mut self, clock: Option<&ShiftedClock>) -> Result<()> {
         let Some(clock) = clock else { return skip::skip("setting files aside", "a C compiler", "cc") };
         let hub = self.inside.hub(MEMBER);
@@ -203,12 +203,12 @@ impl Scene<'_> {
         ensure!(after == before, "they changed {before:?} to {after:?}");
         sound.iter().try_for_each(|parcel| self.air_gap.deliver(parcel))?;
         carry_until(&self.air_gap, (&mut self.inside.network, MEMBER), "the sound file", |hub| hub.show(&uuid))?;
-        self.story.say("They change nothing, and the sound file is imported afterwards.");
+        self.story.say("They have no effect, and a valid file is imported afterwards.");
         Ok(())
     }
 }
 
-/// Each fault strikes one change of each kind, so a tenth of the files.
+/// Assigns each fault to one change of each kind, which is about a tenth of the files.
 fn choose_faults(random: &mut SeededRandom) -> BTreeMap<usize, Fault> {
     let mut faults = BTreeMap::new();
     for change in [Change::Publish, Change::Revise, Change::Withdraw] {
@@ -221,7 +221,7 @@ fn choose_faults(random: &mut SeededRandom) -> BTreeMap<usize, Fault> {
     faults
 }
 
-/// An event as a change leaves it, with its UUID.
+/// The UUID and content of event `object` after `change`.
 fn event(object: usize, change: usize) -> (String, Value) {
     let (uuid, mut event) = fixture::small(&format!("astray {object}"));
     let time = json!((1_790_000_000 + change).to_string());

@@ -28,7 +28,7 @@ const GROUP: &str = "pair";
 struct Scene<'a> {
     story: &'a Story,
     directory: &'a Path,
-    /// It sends: Austria over the air gap, and Luxembourg over the bridge.
+    /// The sending consortium: Austria over the air gap, and Luxembourg over the bridge.
     west: Consortium<'a>,
     north: Consortium<'a>,
     inside: Consortium<'a>,
@@ -49,7 +49,7 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
     let story = Story::new();
     println!("Transfers: from the west (AT, bridge LU) to the north (FI, bridge SE), and from AT over an air gap.");
 
-    let (west, north, inside) = story.step("Found two consortia, and one of a single isolated hub", || {
+    let (west, north, inside) = story.step("Create two consortia, and one of a single isolated hub", || {
         Ok((
             Consortium::start("west", &programs, &west)?,
             Consortium::start("north", &programs, &north)?,
@@ -101,14 +101,14 @@ impl Scene<'_> {
         north.reconfigure(BRIDGE)?;
         inside.reconfigure(MEMBER)?;
         self.story.say(
-            "The bridge's ceiling is TLP:GREEN; the air gap's account may read TLP:AMBER. Each transfer has a twin with \
-             the same terms, whose files the scenario can decrypt.",
+            "The bridge's ceiling is TLP:GREEN; the air gap's account may read TLP:AMBER. Each transfer has a duplicate \
+             with the same settings, whose files the scenario can decrypt.",
         );
         Ok(())
     }
 }
 
-/// Moves all files of a spool until a hub gives a value.
+/// Keeps delivering a spool's files until `look` returns a value.
 fn carry_until<T>(
     spool: &Spool,
     (network, n): (&mut Network<'_>, usize),
@@ -118,7 +118,7 @@ fn carry_until<T>(
     const PAUSE: Duration = Duration::from_millis(150);
     network.wait(n, what, DEADLINE, |hub| {
         spool.carry()?;
-        // Each look starts programs, which take the processors from the hubs.
+        // Poll slowly: each check starts processes that compete with the hubs for CPU.
         std::thread::sleep(PAUSE);
         look(hub)
     })

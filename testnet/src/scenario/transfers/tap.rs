@@ -1,5 +1,4 @@
-//! A receiver whose key the scenario holds. Files are encrypted, and no hub gives its key away, so only such a twin of a transfer shows
-//! what is in them.
+//! An extra transfer receiver whose key the scenario holds, so that it can decrypt and inspect the files.
 
 use std::fs::File;
 use std::io::Read;

@@ -71,8 +71,8 @@ pub(super) fn keep_working(story: &Story, current: &Programs, old: &[Programs], 
     let bundles = west.export("bundles")?;
     west.verify(&bundles, &[&format!("--partner-roster={}", north.roster().display())])?;
     story.say(&format!(
-        "{}: each takes the roster, gets an imported event, publishes across the bridge, and gets nothing of a match between \
-         two other hubs. Each that knows withdrawals obeys the partner's. All bundles verify.",
+        "{}: each accepts the roster, receives an imported event, publishes across the bridge, and sees nothing of a match \
+         between two other hubs. Those that support withdrawals apply the partner's. All bundles verify.",
         countries[FIRST_OLD..].join(", ")
     ));
     west.network.stop_all()?;

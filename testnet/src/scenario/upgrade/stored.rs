@@ -1,4 +1,4 @@
-//! The current programs go on with the hubs of a frozen release: they connect, publish, and pass an audit from the first leaf.
+//! Runs a frozen release's hubs with the current programs. They must connect, publish and pass a full audit.
 
 use std::path::{Path, PathBuf};
 
@@ -13,7 +13,7 @@ use crate::story::Story;
 use crate::topology::Topology;
 use crate::{audit, fixture};
 
-/// The archived policy of the first hub sends whatever comes from the third to a person, so only two hubs publish.
+/// Only two hubs publish, because the first hub's archived policy holds everything from the third for review.
 const PUBLISHERS_MAX: usize = 2;
 /// Hubs confirm each other's logs within a minute; the clock skips it.
 const CONFIRMATION_SECONDS: i64 = 61;
@@ -44,7 +44,7 @@ pub(super) fn go_on(story: &Story, current: &Programs, release: &Path, root: &Pa
         // Nobody is there to confirm the new leaves.
         network.hub(0).export(&bundles)?;
         let replay = audit::replay(&programs, &[bundles], consortium, None)?;
-        ensure!(replay.verdict == "SIGNED-ONLY", "the audit is {}:{}", replay.verdict, replay.findings());
+        ensure!(replay.verdict == "SIGNED-ONLY", "the audit verdict is {}:{}", replay.verdict, replay.findings());
         story
             .say(&format!("From the first leaf: SIGNED-ONLY, since the release kept the data of {} alone.", site.name));
     } else {
@@ -65,7 +65,7 @@ pub(super) fn go_on(story: &Story, current: &Programs, release: &Path, root: &Pa
     network.stop_all()
 }
 
-/// The archived officers sign a roster with the hubs' ports on this machine; gives its file.
+/// The archived officers sign a roster with the hubs' ports on this machine; returns its file.
 fn list_new_endpoints(programs: &Programs, topology: &Topology, consortium: &str) -> Result<PathBuf> {
     let archived = (1..).take_while(|version| roster_file(topology, *version).exists()).last();
     let version = archived.context("the archive has no roster")? + 1;

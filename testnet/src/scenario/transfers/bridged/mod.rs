@@ -1,4 +1,4 @@
-//! Takes things away in one consortium, and demands that a hub behind a bridge serves what a hub next to the owner serves.
+//! Applies restrictions in one consortium, and checks that a hub across the bridge serves the same as a hub next to the owner.
 
 mod removal;
 mod suspension;
@@ -17,7 +17,7 @@ use crate::hub::Hub;
 use crate::process::Programs;
 use crate::story::Story;
 
-/// The hub of the west that the north is compared with.
+/// The hub in `west` that serves as the reference for `north`.
 const NEAR: usize = 2;
 
 /// A part of the scenario. Each can run alone.
@@ -53,7 +53,7 @@ struct Bridged<'a> {
     west: Consortium<'a>,
     north: Consortium<'a>,
     tap: Tap,
-    /// The events that were ever within the ceiling.
+    /// Every event that has been within the bridge's TLP ceiling.
     events: BTreeSet<String>,
 }
 
@@ -65,7 +65,7 @@ pub(crate) fn run(directory: &Path, only: &[Part], partner: Option<&Path>) -> Re
     let north = consortium::lay_out(directory, "north", &["FI", "SE"])?;
     let story = Story::new();
     println!("Bridged: the west (AT, EE, bridge LU) and the north (FI, bridge SE). FI must serve what EE serves.");
-    let mut scene = story.step("Found two consortia with a bridge", || {
+    let mut scene = story.step("Create two consortia with a bridge", || {
         let mut scene = Bridged {
             directory,
             west: Consortium::start("west", &programs, &west)?,

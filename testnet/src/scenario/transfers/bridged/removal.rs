@@ -35,7 +35,7 @@ impl Bridged<'_> {
         let rectify: &[&str] = &["subject", "rectify", wrong, "--to", right, "--yes"];
         let erase: &[&str] = &["subject", "erase", erased, "--republish", "--yes"];
         for (command, gone) in [(rectify, wrong), (erase, erased)] {
-            // So the withdrawals arrive before the corrected versions.
+            // Stop releases, so that the withdrawals arrive before the corrected versions.
             self.stop_releases()?;
             owner.text(command)?;
             uuids.iter().try_for_each(|uuid| self.north.drops(uuid))?;

@@ -42,7 +42,7 @@ impl Bridged<'_> {
         let file = self.write(&[fixture::small("refused").1])?;
         let refusal = process::output(bridge.command(&["publish", "--lane", "urgent"]).arg(file))?;
         let message = String::from_utf8_lossy(&refusal.stderr);
-        ensure!(!refusal.status.success() && message.contains("this hub is suspended"), "it says: {message}");
+        ensure!(!refusal.status.success() && message.contains("this hub is suspended"), "unexpected output: {message}");
         shows_suspension(&mut self.north, |hub| consortium::incoming(hub, "west"))?;
         shows_suspension(&mut self.north, |hub| consortium::outgoing(hub, "west"))?;
         withdraw(bridge, &earlier, "error", "exercise")?;
