@@ -132,7 +132,7 @@ fn admit(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments
         request.admit(&own, prev, body, now)?;
     }
     if used < approvals.len() {
-        return Err(PkiError::BadValue { what: "approval", value: "of none of the requests".to_owned() });
+        return Err(PkiError::Needs("the request that each approval refers to"));
     }
     body.hubs.sort_by_key(|hub| hub.id);
     Ok(())
