@@ -1,4 +1,4 @@
-//! Tells the sender of an alert, and nobody else, that it has arrived and that somebody has seen it.
+//! Receipts and acknowledgements, which are sent only to the sender of an alert.
 
 use std::sync::Arc;
 
@@ -17,14 +17,14 @@ use crate::service::Alerts;
 use crate::views::AlertEntry;
 
 impl Alerts {
-    /// Acknowledges another hub's alert. Doing it again changes nothing.
+    /// Acknowledges another hub's alert. Idempotent.
     pub async fn acknowledge(self: &Arc<Self>, by: &Author, id: ObjectUuid) -> Result<AlertEntry, AlertError> {
         by.check_role()?;
         let by = by.clone();
         Ok(self.blocking(move |alerts| alerts.acknowledge_once(&by, &id)).await?)
     }
 
-    /// Sends this hub's receipt for an alert, and says whether one was due.
+    /// Sends this hub's receipt for an alert. Returns `false` if none was due.
     pub(crate) fn send_receipt(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
         let index = self.index.lock();
         let due = index.alerts.get(id).filter(|row| index.received(row, &self.hub.id()).is_none()).cloned();
@@ -41,14 +41,14 @@ impl Alerts {
         let row = self.row(id)?.ok_or_else(no_alert)?;
         let entry = self.entry_of(&reader, &row)?.ok_or_else(no_alert)?;
         if entry.own {
-            let error = ServiceError::usage("this hub sent the alert; its recipients acknowledge it");
-            return Err(error.hint("`cresset alert show` says who has"));
+            let error = ServiceError::usage("cannot acknowledge an alert that this hub sent");
+            return Err(error.hint("`cresset alert show` lists the recipients that have acknowledged it"));
         }
         if entry.acknowledged.is_some() {
             return Ok(entry);
         }
         let release = self.plan_reply(&row, MessageKind::Acknowledgement)?;
-        // Nothing flows back over a transfer, so for an alert that this hub imported it is only recorded here.
+        // Transfers are one-way, so the acknowledgement of an imported alert is only recorded locally.
         if !self.is_published_here(&row.handle) {
             self.check_reaches(&release)?;
         }
@@ -56,8 +56,8 @@ impl Alerts {
         self.entry(&reader, id)?.ok_or_else(no_alert)
     }
 
-    /// With the alert's label, which hides that there is such an alert. A reply says nothing else and cannot wait for an approval, so
-    /// it is TLP:AMBER where that label needs a second person.
+    /// Plans a reply under the alert's TLP label, because the reply reveals that the alert exists. If that label needs a second
+    /// person's approval, TLP:AMBER is used instead: a reply has no other content and cannot wait for approval.
     fn plan_reply(&self, row: &AlertRow, kind: MessageKind) -> Result<Release, ServiceError> {
         let release = self.plan_reply_as(row.tlp, row, kind)?;
         let needs_approval = release.planned.plan.audit.needs_second_person();

@@ -1,4 +1,4 @@
-//! Who sends or acknowledges, and with which rights.
+//! The identity and permissions of whoever sends or acknowledges an alert.
 
 use cresset_gateway::accounts::Account;
 use cresset_hub::access::{AccountId, Principal};
@@ -10,36 +10,36 @@ use crate::error::AlertError;
 
 const NO_ORGANISATION: ObjectUuid = ObjectUuid([0; 16]);
 
-/// Somebody who acts for the hub.
+/// An account, operator or service that sends or acknowledges alerts for this hub.
 #[derive(Clone, Debug)]
 pub struct Author {
     principal: Principal,
     publishes: bool,
-    /// The alert role.
+    /// Whether the author has the alert role.
     handles_alerts: bool,
     /// Acts for the hub's operators, and so for every organisation of the hub.
     is_operator: bool,
 }
 
 impl Author {
-    /// An account with its rights.
+    /// Creates an author with the permissions of `account`.
     pub fn of(account: &Account) -> Self {
         let publishes = account.publishes;
         let handles_alerts = account.handles_alerts();
         Self { principal: account.principal(), publishes, handles_alerts, is_operator: false }
     }
 
-    /// An account that is signed in to the console, where a person who publishes is an operator.
+    /// Creates an author for a console session. In the console, a person who may publish counts as an operator.
     pub fn in_console(account: &Account) -> Self {
         Self { is_operator: account.kind == ClientKind::Person && account.publishes, ..Self::of(account) }
     }
 
-    /// Whoever has the control socket.
+    /// The operator who uses the control socket.
     pub fn operator() -> Self {
         Self::cleared("the operator")
     }
 
-    /// Whoever is at a configured address for early warnings: for policy, a public body that the hub serves.
+    /// The external recipient of an early warning channel. Policy treats it as a constituent that is a public body.
     pub fn outside() -> Self {
         let client = Client { need_to_know: true, public_body: true, ..Client::new(ClientKind::Constituent) };
         let principal = Principal { client, ..Self::cleared("early warning").principal };
@@ -58,27 +58,27 @@ impl Author {
         Self { principal, publishes: true, handles_alerts: true, is_operator: true }
     }
 
-    /// As whom it reads.
+    /// The principal that is used for this author's reads.
     pub fn principal(&self) -> Principal {
         self.principal.clone()
     }
 
-    /// Whether it may send alerts and messages: it publishes for the own organisation.
+    /// Whether the author may send alerts and messages, which requires publishing for the hub's own organisation.
     pub fn may_send(&self) -> bool {
         self.publishes && self.principal.client.kind.is_own()
     }
 
-    /// Whether it may acknowledge: it has the alert role.
+    /// Whether the author may acknowledge alerts, which requires the alert role.
     pub fn may_acknowledge(&self) -> bool {
         self.handles_alerts
     }
 
-    /// The organisation that owns what it sends; `None` for the control socket and the service.
+    /// The organisation that owns the author's alerts; `None` for the control socket and the service.
     pub(crate) fn organisation(&self) -> Option<ObjectUuid> {
         Some(self.principal.organisation).filter(|organisation| *organisation != NO_ORGANISATION)
     }
 
-    /// Whether its role lets it change an alert that somebody else has sent. Alerts from the command line are every role holder's.
+    /// Whether the author may change an alert that somebody else sent. Anyone with the alert role may change an operator's alert.
     pub(crate) fn may_change(&self, owner: Owner) -> bool {
         let own = if self.is_operator { Owner::Operator } else { Owner::Organisation(self.principal.organisation) };
         self.handles_alerts && (owner == Owner::Operator || own.may_change(owner))

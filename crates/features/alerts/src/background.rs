@@ -1,4 +1,4 @@
-//! The background work: announcing changes at once, and then logging steps and sending receipts.
+//! Background tasks that notify subscribers of changes, log alert steps and send receipts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,19 +8,19 @@ use tokio::time::{sleep, timeout};
 
 use crate::service::Alerts;
 
-/// How often deadlines and the policy are looked at.
+/// Interval between checks for passed deadlines and policy changes.
 const TICK: Duration = Duration::from_secs(1);
-/// Before each receipt: notifications go first, and a flood of alerts cannot use up the signatures of the urgent lane.
+/// Delay before each receipt, so that notifications go first and an alert flood cannot exhaust the urgent lane's signatures.
 const RECEIPT_PAUSE: Duration = Duration::from_millis(250);
 const ERROR_PAUSE: Duration = Duration::from_secs(5);
 
 impl Alerts {
-    /// Runs until it is dropped.
+    /// Runs both background tasks until the future is dropped.
     pub(crate) async fn work(self: Arc<Self>) {
         tokio::join!(self.announce(), self.follow_up());
     }
 
-    /// It never waits for the log, so that a slow signature delays no notification.
+    /// Notifies subscribers of changes. Never waits for the log, so a slow signature cannot delay a notification.
     async fn announce(self: &Arc<Self>) {
         let mut commits = self.access.commits();
         let mut seen = None;
@@ -43,7 +43,7 @@ impl Alerts {
                     sleep(ERROR_PAUSE).await;
                 }
             }
-            // The catalog, which sends, lives as long as this service.
+            // The channel cannot close: its sender, the catalog, lives as long as this service.
             let _ = timeout(TICK, commits.changed()).await;
         }
     }
@@ -60,7 +60,7 @@ impl Alerts {
                 Ok(false) => drop(changed.changed().await),
                 Err(error) => {
                     if !was_failing {
-                        tracing::warn!(%error, "receipts and records of alerts wait, and are tried again");
+                        tracing::warn!(%error, "cannot send alert receipts or log alert steps; will retry");
                     }
                     sleep(ERROR_PAUSE).await;
                 }
@@ -77,9 +77,9 @@ impl Alerts {
             match self.send_receipt(&id) {
                 Ok(false) => {}
                 Ok(true) => return Ok(true),
-                // Policy or an operator forbids it now, which must not hold up the other receipts.
+                // Policy or an operator forbids this receipt. Skip it, so that it does not block the others.
                 Err(error) if error.kind == ErrorKind::Invalid && self.publisher.check_ready().is_ok() => {
-                    tracing::warn!(alert = %id.hyphenated(), %error, "no receipt is sent for this alert");
+                    tracing::warn!(alert = %id.hyphenated(), %error, "skipping the receipt for this alert");
                 }
                 Err(error) => {
                     self.index.lock().unreceipted.insert(id);

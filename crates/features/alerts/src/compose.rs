@@ -1,4 +1,4 @@
-//! Turns forms into documents, and collects every fault on the way.
+//! Builds alerts from submitted forms, collecting all validation errors.
 
 use cresset_hub::duration;
 use cresset_hub::publish::submit::options;
@@ -12,11 +12,10 @@ use serde::Deserialize;
 
 use crate::forms::{AlertForm, SensorForm, UpdateForm};
 
-/// How far the sender's clock may be ahead.
 const CLOCK_SKEW_S: u64 = 300;
 const TIME_FORMS: &str = "expected a time such as 2027-03-01T08:30:00Z or a period such as 30m";
 
-/// Reads the fields of one form.
+/// Parses the fields of one form and collects their errors.
 pub(crate) struct Composer {
     now: u64,
     pub(crate) faults: Invalid,
@@ -27,7 +26,7 @@ impl Composer {
         Self { now, faults: Invalid::default() }
     }
 
-    /// The first version of an alert. It is valid if there are no faults.
+    /// Builds the first version of an alert. The result is valid only if `self.faults` is empty.
     pub(crate) fn alert(&mut self, form: &AlertForm) -> Alert {
         let severity = self.severity(&form.severity);
         let severity = self.required("severity", severity).unwrap_or(Severity::Low);
@@ -56,11 +55,10 @@ impl Composer {
         alert
     }
 
-    /// The version after `before`.
     pub(crate) fn update(&mut self, before: Alert, form: &UpdateForm) -> Alert {
         let list = |new: Vec<String>, old: Vec<String>| if new.is_empty() { old } else { new };
         let severity = self.severity(&form.severity).unwrap_or(before.severity);
-        // A higher severity asks for new acknowledgements.
+        // Raising the severity sets a new deadline, so recipients must acknowledge again.
         let deadline = default_deadline(severity, self.now).filter(|_| severity > before.severity);
         let alert = Alert {
             version: before.version.saturating_add(1),
@@ -100,7 +98,7 @@ impl Composer {
         self.read(field, text, |text| ObjectUuid::parse_hyphenated(text).ok(), "must be a UUID")
     }
 
-    /// `None` if the field is empty or faulty.
+    /// Parses an optional field. Returns `None` if it is empty or invalid, and records an error if it is invalid.
     pub(crate) fn read<T>(
         &mut self,
         field: &str,
@@ -134,7 +132,7 @@ impl Composer {
         aware.min(now)
     }
 
-    /// `Some(None)` for `none`.
+    /// Parses the deadline. Returns `Some(None)` for the keyword `none`.
     fn deadline(&mut self, text: &str) -> Option<Option<u64>> {
         if text.trim().eq_ignore_ascii_case("none") {
             return Some(None);
@@ -159,7 +157,7 @@ impl Composer {
     }
 }
 
-/// Ordered by time, which keeps the alerts of one second in order.
+/// Generates a time-ordered UUID, so that alerts sent within the same second sort correctly.
 pub(crate) fn new_id() -> ObjectUuid {
     ObjectUuid(uuid::Uuid::now_v7().into_bytes())
 }
@@ -176,14 +174,14 @@ pub(crate) fn stated(text: &str) -> Option<&str> {
     Some(text.trim()).filter(|text| !text.is_empty())
 }
 
-/// The distinct words of a list, whose entries may hold several separated by commas.
+/// Splits the entries of `list` at commas, normalises the words with `spell` and removes duplicates.
 pub(crate) fn words(list: &[String], spell: fn(&str) -> String) -> Vec<String> {
     let mut seen = std::collections::BTreeSet::new();
     let words = list.iter().flat_map(|entry| entry.split(',')).filter_map(stated).map(spell);
     words.filter(|word| seen.insert(word.clone())).collect()
 }
 
-/// Anything else than two letters stays as it was typed, for the error that quotes it.
+/// Converts a two-letter code to upper case. Other input is kept as typed, because the validation error quotes it.
 fn country_code(text: &str) -> String {
     if text.len() == 2 { text.to_uppercase() } else { text.to_owned() }
 }

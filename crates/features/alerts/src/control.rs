@@ -22,16 +22,13 @@ use crate::forms::{ClearForm, FORM_BYTES_MAX, form_from_json};
 use crate::service::Alerts;
 use crate::views::{AlertDetail, AlertEntry, EarlyWarningDraft, Escalation, Filter, MessageEntry, Sent};
 
-/// `GET /v1/alerts`
 #[derive(Serialize, Deserialize)]
 pub(crate) struct AlertList {
-    /// Newest first.
     pub(crate) alerts: Vec<AlertEntry>,
-    /// All that were not acknowledged in time, whatever the filter.
+    /// All overdue alerts, regardless of the filter.
     pub(crate) escalations: Vec<Escalation>,
 }
 
-/// `GET /v1/messages`
 #[derive(Serialize, Deserialize)]
 pub(crate) struct MessageList {
     pub(crate) messages: Vec<MessageEntry>,
@@ -41,7 +38,7 @@ type Service = State<Arc<Alerts>>;
 
 type Reply<T> = Result<Json<T>, Failure>;
 
-/// A refusal, which for a form also lists the faulty fields.
+/// An error response. For an invalid form it also lists the invalid fields.
 pub(crate) enum Failure {
     Form(cresset_interop::alert::Invalid),
     Other(Refusal),

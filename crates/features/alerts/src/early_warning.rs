@@ -1,7 +1,7 @@
 //! The early warning of a large-scale incident for the CSIRTs network and EU-CyCLONe (Regulation 2025/38, article 7).
 //!
-//! It is an alert of its own that passes another one on. Members with those roles get it like any alert; configured addresses get it
-//! from whoever delivers notifications, who reports each delivery here.
+//! An early warning is a separate alert that forwards another one. Members with those roles receive it like any alert. The
+//! notification service delivers it to the configured channels and reports each delivery to this crate.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use crate::views::{Channel, EarlyWarningDraft, Sent};
 pub const EARLY_WARNING_ROLES: [&str; 2] = ["csirts-network", "eu-cyclone"];
 
 pub(crate) const NEEDS_SECOND_PERSON: &str =
-    "policy wants a second person for this label, and early warnings cannot wait for one";
+    "policy requires approval by a second person for this label, and early warnings cannot wait for approval";
 
 impl Alerts {
     /// Sets the configured addresses that early warnings are delivered to.
@@ -32,12 +32,12 @@ impl Alerts {
         *self.channels.lock() = channels;
     }
 
-    /// Why nothing may go to a configured address now, such as an emergency stop.
+    /// Fails with the reason if nothing may be delivered to a channel now, for example during an emergency stop.
     pub fn check_releases(&self) -> Result<(), String> {
         self.publisher.check_ready()
     }
 
-    /// What the early warning for an alert would say, and who would get it. Nothing is sent.
+    /// Drafts the early warning for an alert, with its recipients. Nothing is sent.
     pub async fn prepare_early_warning(
         self: &Arc<Self>,
         by: &Author,
@@ -96,12 +96,12 @@ impl Alerts {
             warns_of: Some(source.id.clone()),
             ..source.clone()
         };
-        // This hub sends only what its own release knows, and what policy has left whole.
+        // Drop sectors that this software version does not know, and a sensor report that policy has partly withheld.
         warning.sectors.retain(|sector| SECTORS.contains(&sector.as_str()));
         warning.sensor.take_if(|sensor| sensor.geometry.is_none() || sensor.kind.is_empty());
         warning.faults().into_result()?;
         let plan = |warning: &Alert| self.plan(warning, Some(&floor), urgent(ALERT_MEDIA_TYPE, only(members.clone())));
-        // A configured address gets the object as it is stored here, so what no hub may get must not be in it.
+        // Channels receive the object as stored here, so remove the fields that policy would withhold from every hub.
         let mut withheld = Vec::new();
         for field in identifying_fields(&plan(&warning)?) {
             if remove(&mut warning, &field) {
@@ -138,9 +138,9 @@ impl Alerts {
     fn obstacle(&self, id: &ObjectUuid, source: &Alert, is_own: bool) -> Result<Option<String>, ServiceError> {
         let sent = self.refreshed()?.warnings_of(id).find(|row| row.own && !row.cleared).cloned();
         Ok(if source.warns_of.is_some() {
-            Some("this is an early warning already".to_owned())
+            Some("this alert is already an early warning".to_owned())
         } else if source.cleared {
-            Some("the alert has its all-clear".to_owned())
+            Some("the all-clear has already been given for this alert".to_owned())
         } else if let Some(sent) = sent {
             let id = sent.id().hyphenated();
             let at = time(sent.handle.stored.0);
@@ -155,14 +155,15 @@ impl Alerts {
         })
     }
 
-    /// Whether a release to any hub would need one. Configured addresses are in no plan, and must not be a way around that rule.
+    /// Whether releasing the warning to any hub would need a second person's approval. Channels are not part of a release plan, and
+    /// must not bypass that rule.
     pub(crate) fn needs_second_person(&self, warning: &Alert, floor: Option<&Marking>) -> Result<bool, ServiceError> {
         let others = self.hub.membership().active().into_iter().map(|hub| hub.id).collect::<Vec<_>>();
         let everybody = only(others.into_iter().filter(|hub| *hub != self.hub.id()));
         Ok(self.plan(warning, floor, urgent(ALERT_MEDIA_TYPE, everybody))?.planned.plan.audit.needs_second_person())
     }
 
-    /// Withdraws each own early warning whose alert was withdrawn, because it repeats that alert's text.
+    /// Withdraws this hub's early warnings for withdrawn alerts, because a warning repeats the alert's text.
     pub(crate) fn follow_withdrawals(&self) -> Result<(), ServiceError> {
         let index = self.refreshed()?;
         let own = index.alerts.values().filter(|row| row.own);
@@ -205,14 +206,14 @@ impl Alerts {
     }
 }
 
-/// The fields in which the detectors found somebody else than an attacker.
+/// Returns the fields in which the detectors identified someone other than an attacker.
 pub(crate) fn identifying_fields(release: &Release) -> Vec<String> {
     let units = release.planned.plan.units.iter();
     let found = units.filter(|unit| unit.marking.identifier_role > Some(IdentifierRole::Attacker));
     found.map(|unit| unit.type_name.to_string()).collect()
 }
 
-/// Empties a field that the author did not write and the warning can do without.
+/// Clears `field` if it is an optional field copied from the alert. Returns whether it was cleared.
 fn remove(warning: &mut Alert, field: &str) -> bool {
     match (field, &mut warning.sensor) {
         ("description", _) => warning.description.clear(),

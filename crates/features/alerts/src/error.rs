@@ -4,16 +4,16 @@ use cresset_gateway::HttpError;
 use cresset_hub::error::ServiceError;
 use cresset_interop::alert::Invalid;
 
-/// A request that was not carried out.
+/// An error from sending, changing or acknowledging an alert or message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AlertError {
-    /// Faults of the form, by field.
+    /// The form has invalid fields.
     #[error(transparent)]
     Invalid(#[from] Invalid),
-    /// The account lacks the right.
+    /// The account lacks the required permission.
     #[error("{0}")]
     Forbidden(&'static str),
-    /// Anything else. A hidden object is reported like an absent one.
+    /// Any other error. A hidden object is reported as not found.
     #[error(transparent)]
     Service(#[from] ServiceError),
 }
@@ -38,5 +38,5 @@ impl From<AlertError> for HttpError {
 }
 
 pub(crate) fn no_alert() -> ServiceError {
-    ServiceError::not_found_text("there is no such alert").hint("`cresset alert list` lists them")
+    ServiceError::not_found_text("there is no such alert").hint("`cresset alert list` shows the alerts")
 }

@@ -1,4 +1,4 @@
-//! A false-positive report also takes its value out of detection at this hub, without waiting for the owner.
+//! Removes a value that was reported as a false positive from detection at this hub, without waiting for its owner.
 
 use cresset_hub::error::ServiceError;
 use cresset_interop::indicator::indicators;
@@ -14,7 +14,7 @@ const NO_UNIT: &str = "its values stay in block lists and streams: report the un
 const RESTRICTED: &str = "the value stays in block lists and streams, because a sighting would reach more hubs than this report; \
                           `cresset benign add` removes it here without telling anybody";
 
-/// What a report is about, and how its author has restricted it.
+/// The subject of a false-positive report, and the restrictions that its author set.
 pub(crate) struct Reported {
     pub(crate) object: ObjectUuid,
     pub(crate) unit: Option<ObjectUuid>,

@@ -1,5 +1,5 @@
-//! What people and machines submit. Fields are text, so that one check serves the API, the command line and web forms, and names the
-//! field of each fault. An empty text counts as absent.
+//! Input forms. Fields are strings, so that the API, the command line and the console share one validation, which names each
+//! invalid field. An empty string counts as absent.
 
 use cresset_interop::alert::Invalid;
 use serde::de::DeserializeOwned;
@@ -7,15 +7,15 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-/// Bytes of a form as JSON.
+/// Maximum size of a form as JSON, in bytes.
 pub const FORM_BYTES_MAX: usize = 512 << 10;
-/// Fields of a form that are looked at to find the faulty ones.
+/// Maximum number of fields that are examined to locate a deserialisation error.
 const FIELDS_MAX: usize = 32;
 
 /// Reads a form from JSON; an empty body is an empty form.
 ///
 /// # Errors
-/// Each field that is unknown or of the wrong type.
+/// Lists each field that is unknown or has the wrong type.
 pub fn form_from_json<T: DeserializeOwned + Default>(body: &[u8]) -> Result<T, Invalid> {
     if body.trim_ascii().is_empty() {
         return Ok(T::default());
@@ -42,9 +42,9 @@ pub fn form_from_json<T: DeserializeOwned + Default>(body: &[u8]) -> Result<T, I
 pub struct AlertForm {
     /// A UUID of the caller's choice, which makes it safe to repeat the request. Generated if absent.
     pub id: String,
-    /// One line. Required.
+    /// The title, on one line. Required.
     pub title: String,
-    /// Plain text.
+    /// The description, as plain text.
     pub description: String,
     /// `low`, `medium`, `high` or `critical`. Required.
     pub severity: String,
@@ -63,7 +63,7 @@ pub struct AlertForm {
     pub acknowledge_by: String,
     /// UUIDs of objects with the details.
     pub related: Vec<String>,
-    /// Part of an exercise.
+    /// Whether the alert is part of an exercise.
     pub exercise: bool,
     /// Hubs by country or domain. With `to` or `groups`, no other hub gets it. AMBER needs one of them, RED needs `to`.
     pub to: Vec<String>,
@@ -73,7 +73,7 @@ pub struct AlertForm {
     pub sensor: Option<SensorForm>,
 }
 
-/// The sensor's part of an alert.
+/// The sensor report in an alert.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SensorForm {
@@ -88,7 +88,7 @@ pub struct SensorForm {
     pub imagery: Vec<String>,
 }
 
-/// The next version of an own alert. What is absent stays as it is, and so do label and recipients.
+/// An update of an alert that this hub sent. Omitted fields, the label and the recipients stay unchanged.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct UpdateForm {
@@ -110,25 +110,25 @@ pub struct UpdateForm {
     pub related: Vec<String>,
     /// A new deadline, which asks every recipient to acknowledge again; or `none`.
     pub acknowledge_by: String,
-    /// Replaces the sensor's part.
+    /// Replaces the sensor report.
     pub sensor: Option<SensorForm>,
 }
 
-/// The all-clear for an own alert.
+/// The all-clear for an alert that this hub sent.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ClearForm {
-    /// Why it is over.
+    /// The reason for the all-clear.
     pub note: String,
 }
 
-/// Changes to a prepared early warning. What is absent stays as prepared.
+/// Changes to a draft early warning. Omitted fields keep the draft's values.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct EarlyWarningForm {
-    /// Another title.
+    /// Replaces the title.
     pub title: String,
-    /// Another description.
+    /// Replaces the description.
     pub description: String,
     /// This hub's assessment.
     pub note: String,
@@ -140,7 +140,7 @@ pub struct EarlyWarningForm {
 pub struct MessageForm {
     /// `request`, `answer` or `false-positive`. Required.
     pub kind: String,
-    /// UUID of the object; for an answer, of the request. Only a request may have none.
+    /// UUID of the object that the message is about, or of the request that it answers. Optional only for a request.
     pub about: String,
     /// UUID of one unit of the object, such as a MISP attribute.
     pub unit: String,
@@ -148,6 +148,6 @@ pub struct MessageForm {
     pub text: String,
     /// A TLP that is stricter than the object's. Required without an object.
     pub label: String,
-    /// Fewer hubs than the object's audience, by country or domain.
+    /// Limits the recipients to these hubs of the object's audience, by country or domain.
     pub to: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! What is known of every alert and message without opening it. It holds no text, and nothing of it is served without asking a reader.
+//! In-memory metadata of all alerts and messages. It holds no text, and rows are served only after a `Reader` access check.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,37 +8,33 @@ use cresset_interop::alert::MessageKind;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::marking::Tlp;
 
-/// The current version of an alert.
 pub(crate) struct AlertRow {
     pub(crate) handle: ObjectHandle,
-    /// Whether this hub is its author.
     pub(crate) own: bool,
-    /// The strictest of its units.
+    /// The strictest TLP label of the alert's units.
     pub(crate) tlp: Tlp,
     pub(crate) exercise: bool,
     pub(crate) cleared: bool,
     pub(crate) aware_at: Option<u64>,
     pub(crate) acknowledge_by: Option<u64>,
     pub(crate) warns_of: Option<ObjectUuid>,
-    /// A sensor may report every minute, and every hub would answer each report.
+    /// Whether this hub should send a receipt. False for routine sensor reports, which may arrive every minute.
     pub(crate) wants_receipt: bool,
-    /// A sensor report without a deadline.
+    /// Whether this is a sensor report without a deadline.
     pub(crate) is_routine: bool,
-    /// Of an own alert.
+    /// Empty unless this hub sent the alert.
     pub(crate) recipients: BTreeSet<HubId>,
 }
 
-/// A message.
 pub(crate) struct MessageRow {
     pub(crate) handle: ObjectHandle,
-    /// Whether this hub is its author.
     pub(crate) own: bool,
     pub(crate) tlp: Tlp,
     pub(crate) kind: MessageKind,
     pub(crate) about: Option<ObjectUuid>,
     pub(crate) about_version: Option<u64>,
     pub(crate) deadline: Option<u64>,
-    /// As stated, but no later than it was stored here.
+    /// The time stated in the message, capped at the time it was stored here.
     pub(crate) at: u64,
 }
 
@@ -46,11 +42,11 @@ pub(crate) struct MessageRow {
 pub(crate) struct Index {
     pub(crate) alerts: BTreeMap<ObjectUuid, Arc<AlertRow>>,
     pub(crate) messages: BTreeMap<ObjectUuid, Arc<MessageRow>>,
-    /// An object, and a message or early warning about it.
+    /// Pairs of an object and a message or early warning that refers to it.
     references: BTreeSet<(ObjectUuid, ObjectUuid)>,
     /// The position in the change feed, and the rules that were in force; `None` before the first scan.
     pub(crate) position: Option<(String, Vec<Vec<u8>>)>,
-    /// Counts the changes.
+    /// Incremented on every change.
     pub(crate) generation: u64,
     /// Alerts with steps that may be missing in the log.
     pub(crate) unlogged: BTreeSet<ObjectUuid>,
@@ -100,7 +96,6 @@ impl Index {
         }
     }
 
-    /// Whether it has this version.
     pub(crate) fn has(&self, handle: &ObjectHandle) -> bool {
         let id = &handle.object.uuid;
         let known = self.alerts.get(id).map(|row| &row.handle).or(self.messages.get(id).map(|row| &row.handle));
@@ -115,13 +110,13 @@ impl Index {
         self.referring_to(*id).filter_map(|id| self.alerts.get(id))
     }
 
-    /// When a hub first said that it has an alert.
+    /// Returns the time of `hub`'s first receipt or acknowledgement for `alert`.
     pub(crate) fn received(&self, alert: &AlertRow, hub: &HubId) -> Option<u64> {
         let said = self.messages_about(&alert.id()).filter(|row| row.handle.origin == *hub && row.is_receipt());
         said.map(|row| row.at).min()
     }
 
-    /// A hub's first acknowledgement that answers the deadline in force.
+    /// Returns `hub`'s first acknowledgement for the alert's current deadline.
     pub(crate) fn acknowledgement(&self, alert: &AlertRow, hub: &HubId) -> Option<&Arc<MessageRow>> {
         let counts = |row: &&Arc<MessageRow>| {
             row.handle.origin == *hub
@@ -131,7 +126,7 @@ impl Index {
         self.messages_about(&alert.id()).filter(counts).min_by_key(|row| row.at)
     }
 
-    /// The first deadline after a time.
+    /// Returns the earliest deadline of an open alert after `now`.
     pub(crate) fn next_deadline(&self, now: u64) -> Option<u64> {
         let open = self.alerts.values().filter(|row| !row.cleared);
         open.filter_map(|row| row.acknowledge_by).filter(|at| *at > now).min()

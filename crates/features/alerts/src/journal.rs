@@ -1,4 +1,4 @@
-//! Writes the steps in the life of each alert to the log, where the auditor finds the times.
+//! Logs the lifecycle steps of each alert, so that an auditor can verify their times.
 //!
 //! Steps are derived from stored objects, so one that a crash interrupted is logged after the restart.
 
@@ -14,16 +14,16 @@ use crate::index::{AlertRow, Index};
 use crate::service::Alerts;
 use crate::views::Delivery;
 
-/// Characters of a channel's name that are logged.
+/// Channel names are truncated to this many characters in the log.
 const CHANNEL_CHARS_MAX: usize = 100;
-/// Deliveries of one early warning that are listed.
+/// Maximum number of deliveries listed for one early warning.
 const DELIVERIES_MAX: usize = 1_000;
 
-/// Part of the keys under which the store remembers what is logged.
+/// Part of the store keys that record which steps are already logged.
 const TOPIC: &str = "alert step";
 
 impl Alerts {
-    /// Logs that a configured address has accepted an own early warning. Doing it again changes nothing. It blocks.
+    /// Logs that a channel has accepted an early warning from this hub. Idempotent and blocking.
     pub fn record_delivery(&self, warning: &ObjectUuid, channel: &str) -> Result<(), ServiceError> {
         let row = self.row(warning)?.filter(|row| row.own).ok_or_else(no_alert)?;
         let name = format!("{warning}/{channel}");
@@ -45,7 +45,6 @@ impl Alerts {
         Ok(rows.into_iter().filter_map(delivery).collect())
     }
 
-    /// Logs every step that is missing.
     pub(crate) fn log_steps(&self) -> Result<(), ServiceError> {
         let _logging = self.logging.lock();
         let mut index = self.refreshed()?;
@@ -62,7 +61,7 @@ impl Alerts {
     fn steps(&self, index: &Index, row: &AlertRow) -> Vec<AlertShare> {
         let log = self.publisher.log.id;
         let version = row.handle.object.version;
-        // An earlier generation of the log has the steps of its time; logging them now would give them today's.
+        // These steps are already in an earlier generation of the log. Logging them again would record the wrong time.
         let is_of_earlier_log = |object: &ObjectHandle| self.is_published_here(object) && object.object.log != log;
         if is_of_earlier_log(&row.handle) {
             return Vec::new();

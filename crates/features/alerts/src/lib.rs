@@ -1,8 +1,7 @@
 //! Alerts, acknowledgements, early warnings and requests for information (`protocol-spec/17-alerts.md`).
 //!
-//! All of them are objects: policy decides who gets them, the log proves them, and withdrawal takes them back. [`Alerts`] keeps an
-//! index of them in memory, without their texts, and reads content only through the caller's `Reader`. It sends no mail and draws no
-//! page.
+//! All of these are ordinary objects, subject to policy, logging and withdrawal. [`Alerts`] indexes their metadata in memory and
+//! reads content only through the caller's `Reader`. It does not send mail.
 //!
 //! The crate is internal to the node: its API may change in any release.
 

@@ -23,7 +23,7 @@ use crate::send::check_addressed;
 use crate::service::{Alerts, came_by_transfer};
 use crate::views::{Filter, LIMIT_MAX, MessageEntry, Sent};
 
-/// Messages of one thread that are shown: the newest.
+/// Maximum number of messages shown for one thread. The newest are kept.
 const THREAD_MAX: usize = 1_000;
 
 const AUTHOR_NOT_REACHED: &str = "this cannot reach the object's author, who is in another consortium: messages do not cross a bridge \
@@ -31,18 +31,17 @@ const AUTHOR_NOT_REACHED: &str = "this cannot reach the object's author, who is 
 const PARTNER_NOT_TOLD: &str = "may have this object and is not told, because messages do not cross a bridge; \
                                 publish a corrected version or withdraw the object, which does cross";
 
-/// What a message inherits from its object.
 struct Subject {
     version: u64,
     marking: Marking,
     tlp: Tlp,
     audience: BTreeSet<HubId>,
-    /// Who will not get the message, although its author may expect that.
+    /// Warnings about recipients that the author may expect but the message cannot reach.
     unreached: Vec<String>,
 }
 
 impl Alerts {
-    /// Requests, answers and false-positive reports, newest first. Only the own organisation sees any.
+    /// Lists requests, answers and false-positive reports, newest first. Empty outside the hub's own organisation.
     pub fn messages(&self, reader: &Reader<'_>, filter: &Filter) -> Result<Vec<MessageEntry>, ServiceError> {
         let index = self.refreshed()?;
         let is_open = |row: &MessageRow| {
@@ -59,7 +58,8 @@ impl Alerts {
         self.newest(reader, rows, filter.limit.min(LIMIT_MAX), Tlp::AmberStrict)
     }
 
-    /// The messages about an object with the answers to them, oldest first; of a message, itself too. Reading TLP:RED is logged.
+    /// Returns the messages about an object and their answers, oldest first. If `about` is itself a message, it is included.
+    /// Reading TLP:RED is logged.
     pub fn thread(&self, reader: &Reader<'_>, about: &ObjectUuid) -> Result<Vec<MessageEntry>, ServiceError> {
         let index = self.refreshed()?;
         let direct = index.messages_about(about).filter(|row| !row.is_receipt());
@@ -73,15 +73,15 @@ impl Alerts {
 
     /// Sends a request, an answer or a false-positive report.
     ///
-    /// About another hub's object it goes to that hub, which alone knows who else has the object. About an own object it goes to the
-    /// hubs that were given it.
+    /// A message about another hub's object is sent to that hub, since only the owner knows who else has the object. A message
+    /// about this hub's object is sent to the object's recipients.
     pub async fn send_message(self: &Arc<Self>, by: &Author, form: MessageForm) -> Result<Sent, AlertError> {
         by.check_sends()?;
         let by = by.clone();
         self.blocking(move |alerts| alerts.send_form(&by, &form)).await
     }
 
-    /// The newest of some messages, with their content up to a label.
+    /// Returns the newest `limit` of `rows`. Content is included only for TLP labels up to `opens`.
     fn newest(
         &self,
         reader: &Reader<'_>,
@@ -152,7 +152,7 @@ impl Alerts {
         let order = PublishOrder { urgent: false, ..urgent(MESSAGE_MEDIA_TYPE, addressing) };
         let release = self.plan(&message, subject.as_ref().map(|subject| &subject.marking), order)?;
         self.check_reaches(&release)?;
-        // Without its text a message says nothing, so the author has to write it again.
+        // A message is useless if policy withholds its text, so ask the author to reword it.
         if release.planned.plan.hubs.iter().any(|hub| hub.view.is_some() && !hub.held.is_empty()) {
             return Err(Invalid::of("text", self.withheld(&release).join("; ")).into());
         }
@@ -164,7 +164,7 @@ impl Alerts {
         }
         if let Some(object) = about.filter(|_| message.kind == MessageKind::FalsePositive) {
             let reported = Reported { object, unit, label, names_recipients: !form.to.is_empty() };
-            // The report has gone out, so this must not fail the request.
+            // The report is already sent, so a failure here is only a warning.
             match self.add_false_positive(by, &reported) {
                 Ok(warning) => sent.warnings.extend(warning.map(str::to_owned)),
                 Err(error) => sent.warnings.push(format!("the value stays in block lists and streams: {error}")),

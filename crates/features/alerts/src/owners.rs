@@ -1,4 +1,4 @@
-//! Who has sent an alert, and who may change it.
+//! Records who sent an alert, and checks who may change it.
 
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::Claim;
@@ -33,7 +33,7 @@ impl Alerts {
         }
         Err(AlertError::Forbidden(
             "somebody else has sent this alert; only its sender, its organisation's accounts with the alert role and the \
-             hub's operators change it",
+             hub's operators may change it",
         ))
     }
 }

@@ -1,4 +1,4 @@
-//! Lists and shows alerts. The index selects; the caller's reader decides.
+//! Lists and shows alerts. Candidates come from the index, and the caller's `Reader` decides which are visible.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -14,10 +14,9 @@ use crate::index::{AlertRow, Index};
 use crate::service::Alerts;
 use crate::views::{AlertDetail, AlertEntry, DutyContact, Escalation, Filter, HubName, LIMIT_MAX, Receipt};
 
-/// Sensor reports without a deadline in a list of open alerts. Nobody clears them, so they would push the warnings out.
+/// Maximum number of routine sensor reports in a list of open alerts. They are never cleared and would crowd out other alerts.
 const OPEN_REPORTS_MAX: usize = 50;
 
-/// The visible part of an alert, cached with its object.
 struct Content(Alert);
 
 impl Memo for Content {
@@ -47,7 +46,7 @@ impl Alerts {
         Ok(entries)
     }
 
-    /// One alert as a list has it; `None` if it is absent or hidden.
+    /// Returns the list entry for one alert, or `None` if it is absent or hidden.
     pub fn entry(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<AlertEntry>, ServiceError> {
         self.row(id)?.map_or(Ok(None), |row| self.entry_of(reader, &row))
     }
@@ -72,7 +71,7 @@ impl Alerts {
         }))
     }
 
-    /// The open alerts that were not acknowledged in time, by deadline. Only the own organisation sees any.
+    /// Lists the overdue open alerts, ordered by deadline. Empty outside the hub's own organisation.
     pub fn escalations(&self, reader: &Reader<'_>) -> Result<Vec<Escalation>, ServiceError> {
         let index = self.refreshed()?;
         let mut rows: Vec<_> = index.alerts.values().filter(|row| self.is_overdue(&index, row)).cloned().collect();
@@ -131,7 +130,7 @@ impl Alerts {
         row.is_past_deadline(self.now()) && self.acknowledgers(row).iter().any(|hub| self.is_late(index, row, hub))
     }
 
-    /// A hub that has left or is blocked cannot answer any more.
+    /// Whether `hub` missed the deadline. A hub that has left or is blocked cannot acknowledge, so it is never late.
     fn is_late(&self, index: &Index, row: &AlertRow, hub: &HubId) -> bool {
         row.is_past_deadline(self.now())
             && index.acknowledgement(row, hub).is_none()
@@ -157,13 +156,13 @@ impl Alerts {
     }
 }
 
-/// `None` if the version is hidden, or no longer the current one.
+/// Returns the reader's access grant, or `None` if the version is hidden or superseded.
 pub(crate) fn grant(reader: &Reader<'_>, handle: &ObjectHandle) -> Result<Option<Grant>, ServiceError> {
     let current = reader.current(&handle.object.uuid)?.filter(|current| current.object == handle.object);
     Ok(current.map(|current| reader.visibility(&current)).transpose()?.and_then(|visibility| visibility.grant()))
 }
 
-/// How hubs deal with each other is not for their constituents.
+/// Whether the reader belongs to the hub's own organisation. Constituents must not see messages and receipts between hubs.
 pub(crate) fn is_staff(reader: &Reader<'_>) -> bool {
     reader.principal().client.kind.is_own()
 }

@@ -1,4 +1,4 @@
-//! Addresses, plans and releases one document, and says what policy held back.
+//! Addresses, plans and releases one document, and reports what policy withheld.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,24 +20,23 @@ use crate::compose::words;
 use crate::service::Alerts;
 use crate::views::Sent;
 
-/// A document with its plan.
+/// A document that is planned but not yet released.
 pub(crate) struct Release {
     pub(crate) planned: Planned,
     order: PublishOrder,
 }
 
-/// An order for the urgent lane, in which no contribution tier withholds anything.
+/// Builds a publish request for the urgent lane, where contribution tiers do not withhold anything.
 pub(crate) fn urgent(media_type: &str, addressing: Addressing) -> PublishOrder {
     PublishOrder { addressing, urgent: true, media_type: Some(media_type.to_owned()), ..PublishOrder::default() }
 }
 
-/// These hubs and no others.
 pub(crate) fn only(to: impl IntoIterator<Item = HubId>) -> Addressing {
     Addressing { to: to.into_iter().collect(), only: true, ..Addressing::default() }
 }
 
 impl Alerts {
-    /// Resolves hubs and groups. With any of them, nobody else is a recipient.
+    /// Resolves hub and group names. If any are given, they are the only recipients.
     pub(crate) fn address(&self, to: &[String], groups: &[String], faults: &mut Invalid) -> Addressing {
         let joined = |list: &[String]| Some(words(list, str::to_owned).join(","));
         let mut resolve = |field, query| {
@@ -47,7 +46,7 @@ impl Alerts {
         let to = resolve("to", PublishQuery { to: joined(to), ..PublishQuery::default() }).to;
         let groups = resolve("groups", PublishQuery { group: joined(groups), ..PublishQuery::default() }).groups;
         if to.contains(&self.hub.id()) {
-            faults.add("to", "names this hub");
+            faults.add("to", "must not include this hub");
         }
         Addressing { only: !to.is_empty() || !groups.is_empty(), to, groups }
     }
@@ -69,7 +68,6 @@ impl Alerts {
         Ok(Release { planned, order })
     }
 
-    /// Refuses a release that reaches nobody.
     pub(crate) fn check_reaches(&self, release: &Release) -> Result<(), ServiceError> {
         if !release.planned.plan.releases_nothing() {
             return Ok(());
@@ -79,7 +77,7 @@ impl Alerts {
         Err(ServiceError::usage(format!("nothing was sent: {reason}")))
     }
 
-    /// Releases it. What no other hub may get is stored at this one.
+    /// Publishes the release. Units that no other hub may receive are still stored locally.
     pub(crate) fn release(&self, by: &Author, release: Release) -> Result<Sent, ServiceError> {
         let id = release.planned.plan.object;
         let version = release.planned.plan.version.0;
@@ -88,15 +86,15 @@ impl Alerts {
         let Release { mut planned, order } = release;
         planned.keep_at_home = true;
         self.publisher.release_now(planned, &order)?;
-        // It is out, so the caller must not be told otherwise. The background task logs what is missing.
+        // The alert is already sent, so do not return an error. The background task logs any missing steps.
         let recorded = self.reader(by).record(Action::Published, &id).map_err(ServiceError::from);
         if let Err(error) = recorded.and(self.log_steps()) {
-            tracing::warn!(object = %id.hyphenated(), %error, "the records of an alert are incomplete for now");
+            tracing::warn!(object = %id.hyphenated(), %error, "the alert was sent, but not all of its records could be written yet");
         }
         Ok(Sent { id: id.hyphenated(), version, recipients, warnings })
     }
 
-    /// What the intended recipients do not get, and why: one sentence for the hubs that fare alike.
+    /// Describes what is withheld from the intended recipients and why, with one sentence per field and reason.
     pub(crate) fn withheld(&self, release: &Release) -> Vec<String> {
         let plan = &release.planned.plan;
         let addressing = &release.order.addressing;
@@ -132,7 +130,7 @@ impl Release {
 
 fn reason(unit: &HeldUnit) -> String {
     match unit.rules.first() {
-        // Its own words promise a review case, which an alert does not get.
+        // The rule's own text promises a review, but alerts have no review queue.
         Some(rule) if rule.id == "unknown-role-review" => {
             "it may identify a person or an internal host; leave that out, or put it in a related object".to_owned()
         }

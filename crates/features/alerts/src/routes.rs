@@ -36,7 +36,7 @@ type Service = State<Arc<Alerts>>;
 type Reply = Result<Response, HttpError>;
 
 impl Alerts {
-    /// The description of its routes, without a running hub.
+    /// Returns the OpenAPI description of the routes. Needs no running hub.
     pub fn describe() -> OpenApi {
         router().into_openapi()
     }
@@ -73,14 +73,14 @@ fn router() -> OpenApiRouter<Arc<Alerts>> {
         .routes(routes!(show_thread))
 }
 
-/// The alerts, newest first; TLP:RED ones without content.
+/// Lists alerts, newest first. The content of TLP:RED alerts is omitted.
 #[utoipa::path(get, path = "/alerts", tag = "Alerts",
     params(
-        ("open" = Option<bool>, Query, description = "Only those without an all-clear."),
-        ("since" = Option<u64>, Query, description = "Only those stored since this time, in POSIX seconds."),
+        ("open" = Option<bool>, Query, description = "Only alerts without an all-clear."),
+        ("since" = Option<u64>, Query, description = "Only alerts stored since this time, in POSIX seconds."),
         ("limit" = Option<u64>, Query, description = "100 by default, at most 10,000.")
     ),
-    responses((status = 200, description = "Each with its state and content.", body = Vec<Object>))
+    responses((status = 200, description = "The alerts, each with its state and content.", body = Vec<Object>))
 )]
 async fn list_alerts(State(alerts): Service, caller: Caller, query: Result<Query<Filter>, QueryRejection>) -> Reply {
     let filter = filter(query)?;
@@ -89,7 +89,7 @@ async fn list_alerts(State(alerts): Service, caller: Caller, query: Result<Query
 
 /// Sends an alert or a sensor report.
 ///
-/// A response with status 400 has `fields`: each faulty `field` with its `reason`.
+/// A 400 response lists each invalid `field` with its `reason` in `fields`.
 #[utoipa::path(post, path = "/alerts", tag = "Alerts", request_body = AlertForm,
     responses((status = 200, description = "`id`, `recipients`, and in `warnings` what policy withheld.", body = Object))
 )]
@@ -99,18 +99,18 @@ async fn send_alert(State(alerts): Service, caller: Caller, body: Body) -> Reply
 }
 
 /// One alert with its receipts, early warnings and messages.
-#[utoipa::path(get, path = "/alerts/{id}", tag = "Alerts", params(("id" = String, Path, description = "Its UUID.")),
-    responses((status = 200, description = "Reading TLP:RED is logged.", body = Object))
+#[utoipa::path(get, path = "/alerts/{id}", tag = "Alerts", params(("id" = String, Path, description = "The UUID of the alert.")),
+    responses((status = 200, description = "The alert. Reading TLP:RED is logged.", body = Object))
 )]
 async fn show_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
     let id = uuid(&id)?;
     read(alerts, caller, move |alerts, reader| alerts.show(reader, &id)?.ok_or_else(no_alert)).await
 }
 
-/// Sends an update of an own alert. One that another account has sent needs the alert role.
+/// Updates an alert that this hub sent. Updating another account's alert requires the alert role.
 #[utoipa::path(post, path = "/alerts/{id}/update", tag = "Alerts", request_body = UpdateForm,
-    params(("id" = String, Path, description = "Its UUID.")),
-    responses((status = 200, description = "What was sent.", body = Object))
+    params(("id" = String, Path, description = "The UUID of the alert.")),
+    responses((status = 200, description = "The `id`, `version` and `recipients` of the update.", body = Object))
 )]
 async fn update_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
     let id = uuid(&id)?;
@@ -118,10 +118,10 @@ async fn update_alert(State(alerts): Service, caller: Caller, Path(id): Path<Str
     write(body, |form: UpdateForm| alerts.update(&by, id, form)).await
 }
 
-/// Gives the all-clear for an own alert. It needs the alert role.
+/// Gives the all-clear for an alert that this hub sent. Requires the alert role.
 #[utoipa::path(post, path = "/alerts/{id}/clear", tag = "Alerts", request_body = ClearForm,
-    params(("id" = String, Path, description = "Its UUID.")),
-    responses((status = 200, description = "What was sent.", body = Object))
+    params(("id" = String, Path, description = "The UUID of the alert.")),
+    responses((status = 200, description = "The `id`, `version` and `recipients` of the all-clear.", body = Object))
 )]
 async fn clear_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
     let id = uuid(&id)?;
@@ -129,10 +129,10 @@ async fn clear_alert(State(alerts): Service, caller: Caller, Path(id): Path<Stri
     write(body, |form: ClearForm| alerts.clear(&by, id, form.note)).await
 }
 
-/// Acknowledges another hub's alert. It needs the alert role.
+/// Acknowledges another hub's alert. Requires the alert role.
 #[utoipa::path(post, path = "/alerts/{id}/acknowledge", tag = "Alerts",
-    params(("id" = String, Path, description = "Its UUID.")),
-    responses((status = 200, description = "The alert as a list has it.", body = Object))
+    params(("id" = String, Path, description = "The UUID of the alert.")),
+    responses((status = 200, description = "The alert's list entry.", body = Object))
 )]
 async fn acknowledge_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
     let started = Instant::now();
@@ -153,7 +153,7 @@ async fn prepare_early_warning(State(alerts): Service, caller: Caller, Path(id):
 /// Sends the early warning to the CSIRTs network and EU-CyCLONe.
 #[utoipa::path(post, path = "/alerts/{id}/early-warning", tag = "Alerts", request_body = EarlyWarningForm,
     params(("id" = String, Path, description = "The UUID of the alert.")),
-    responses((status = 200, description = "What was sent.", body = Object))
+    responses((status = 200, description = "The `id` and `recipients` of the early warning.", body = Object))
 )]
 async fn send_early_warning(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
     let id = uuid(&id)?;
@@ -165,10 +165,10 @@ async fn send_early_warning(State(alerts): Service, caller: Caller, Path(id): Pa
 #[utoipa::path(get, path = "/messages", tag = "Alerts",
     params(
         ("open" = Option<bool>, Query, description = "Only other hubs' requests that this hub has not answered."),
-        ("since" = Option<u64>, Query, description = "Only those stored since this time, in POSIX seconds."),
+        ("since" = Option<u64>, Query, description = "Only messages stored since this time, in POSIX seconds."),
         ("limit" = Option<u64>, Query, description = "100 by default, at most 10,000.")
     ),
-    responses((status = 200, description = "Empty outside the own organisation.", body = Vec<Object>))
+    responses((status = 200, description = "The messages. Empty for callers outside the hub's own organisation.", body = Vec<Object>))
 )]
 async fn list_messages(State(alerts): Service, caller: Caller, query: Result<Query<Filter>, QueryRejection>) -> Reply {
     let filter = filter(query)?;
@@ -177,7 +177,7 @@ async fn list_messages(State(alerts): Service, caller: Caller, query: Result<Que
 
 /// Sends a request, an answer or a false-positive report.
 #[utoipa::path(post, path = "/messages", tag = "Alerts", request_body = MessageForm,
-    responses((status = 200, description = "What was sent.", body = Object))
+    responses((status = 200, description = "The `id` and `recipients` of the message.", body = Object))
 )]
 async fn send_message(State(alerts): Service, caller: Caller, body: Body) -> Reply {
     let by = Author::of(&caller);
@@ -185,8 +185,8 @@ async fn send_message(State(alerts): Service, caller: Caller, body: Body) -> Rep
 }
 
 /// The messages about an object or request, oldest first.
-#[utoipa::path(get, path = "/messages/{id}", tag = "Alerts", params(("id" = String, Path, description = "Its UUID.")),
-    responses((status = 200, description = "Reading TLP:RED is logged.", body = Vec<Object>))
+#[utoipa::path(get, path = "/messages/{id}", tag = "Alerts", params(("id" = String, Path, description = "The UUID of the object or request.")),
+    responses((status = 200, description = "The messages. Reading TLP:RED is logged.", body = Vec<Object>))
 )]
 async fn show_thread(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
     let id = uuid(&id)?;
@@ -225,7 +225,7 @@ async fn respond<T: Serialize>(started: Instant, result: Result<T, AlertError>) 
         Ok(done) => return Ok(Json(done).into_response()),
         Err(error) => error,
     };
-    // A hidden object must take as long as an absent one.
+    // The response time must not distinguish a hidden object from an absent one.
     pad_latency(started).await;
     let AlertError::Invalid(faults) = error else { return Err(error.into()) };
     Err(HttpError::bad_request(faults.to_string()).with_fields(json!(faults.0)))

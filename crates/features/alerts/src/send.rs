@@ -25,7 +25,7 @@ impl Alerts {
         self.blocking(move |alerts| alerts.send_first(&by, &form)).await
     }
 
-    /// Sends the next version of an own alert, addressed as the one before.
+    /// Sends the next version of an alert from this hub, to the same recipients.
     pub async fn update(self: &Arc<Self>, by: &Author, id: ObjectUuid, form: UpdateForm) -> Result<Sent, AlertError> {
         by.check_sends()?;
         let by = by.clone();
@@ -39,7 +39,7 @@ impl Alerts {
         self.blocking(move |alerts| alerts.send_next(&by, &id, next)).await
     }
 
-    /// Gives the all-clear for an own alert.
+    /// Gives the all-clear for an alert that this hub sent.
     pub async fn clear(self: &Arc<Self>, by: &Author, id: ObjectUuid, note: String) -> Result<Sent, AlertError> {
         by.check_sends()?;
         by.check_role()?;
@@ -86,12 +86,14 @@ impl Alerts {
         let _writing = self.writing.lock();
         let entry = self.entry(&self.reader(by), id)?.ok_or_else(no_alert)?;
         if !entry.own {
-            let error = ServiceError::usage("only the hub that sent an alert updates or clears it");
-            return Err(error.hint("`cresset alert ask` writes to that hub").into());
+            let error = ServiceError::usage("only the hub that sent an alert can update or clear it");
+            return Err(error.hint("send that hub a request with `cresset alert ask`").into());
         }
         self.check_changes(by, id)?;
         if entry.cleared {
-            return Err(ServiceError::usage("this alert has its all-clear already").hint("send a new alert").into());
+            return Err(ServiceError::usage("the all-clear has already been given for this alert")
+                .hint("send a new alert")
+                .into());
         }
         let view = self.publisher.local_version(id).map_err(ServiceError::from)?.and_then(|(_, view)| view);
         let before = view.as_ref().and_then(Alert::from_view).ok_or_else(no_alert)?;
@@ -118,7 +120,7 @@ impl Alerts {
     }
 }
 
-/// What the baseline policy demands, said before planning and beside the field.
+/// Checks the baseline policy's addressing rules before planning, so that the error can name the form field.
 pub(crate) fn check_addressed(tlp: Tlp, addressing: &Addressing, faults: &mut Invalid) {
     if tlp == Tlp::Red && addressing.to.is_empty() {
         faults.add("to", "TLP:RED goes only to hubs that are named");

@@ -1,4 +1,4 @@
-//! The service, and how its index follows the catalog.
+//! The alert service, which keeps its index in sync with the catalog.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,12 +21,11 @@ use crate::index::{AlertRow, Index, MessageRow};
 use crate::views::{Channel, HubName};
 
 pub(crate) const FORMATS: [&str; 2] = [ALERT_MEDIA_TYPE, MESSAGE_MEDIA_TYPE];
-/// Rows of the change feed that are read at a time.
 const FEED_PAGE: usize = 1_024;
 
 /// Sends, lists and acknowledges alerts and messages.
 ///
-/// Reads block, take the caller's reader of all formats, and include everything that is stored at the time of the call.
+/// Read methods block, need a `Reader` for all formats, and reflect everything stored at the time of the call.
 pub struct Alerts {
     pub(crate) hub: HubInfo,
     pub(crate) access: Arc<Access>,
@@ -35,21 +34,20 @@ pub struct Alerts {
     pub(crate) withdrawals: Arc<Withdrawals>,
     /// The time of each delivery of an early warning, by `UUID/channel`.
     pub(crate) deliveries: KeyValues,
-    /// The account that has sent each own alert, by UUID.
+    /// The sending account of each alert from this hub, by UUID.
     pub(crate) senders: KeyValues,
     pub(crate) channels: Mutex<Vec<Channel>>,
-    /// Held from looking at an alert to publishing what follows from that.
+    /// Held between reading an alert and publishing an update or reply that depends on it.
     pub(crate) writing: Mutex<()>,
-    /// Held while steps are logged.
     pub(crate) logging: Mutex<()>,
     pub(crate) changed: watch::Sender<()>,
     pub(crate) index: Mutex<Index>,
-    /// A reader stops scanning when this is gone.
+    /// Readers hold a weak reference to this, and stop scanning when it is dropped.
     alive: Arc<()>,
 }
 
 impl Alerts {
-    /// For a running hub.
+    /// Creates the service for a running hub.
     pub fn new(context: &GatewayContext) -> Self {
         Self {
             hub: context.hub.clone(),
@@ -68,18 +66,18 @@ impl Alerts {
         }
     }
 
-    /// Is notified as soon as an alert or message is stored or removed, and when a deadline passes, while the gateway runs. Hidden
-    /// ones notify too: read again and compare before telling anybody.
+    /// Subscribes to changes: an alert or message is stored or removed, or a deadline passes. Works while the gateway runs. Hidden
+    /// alerts also trigger a change, so read again and compare before notifying a user.
     pub fn subscribe(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }
 
-    /// The reader of an author.
+    /// Returns a reader with the author's permissions.
     pub fn reader(&self, of: &Author) -> Reader<'_> {
         self.access.reader(of.principal(), Output::INTERACTIVE, Arc::downgrade(&self.alive))
     }
 
-    /// Runs work that blocks. It takes no read permit: an alert must not queue behind exports.
+    /// Runs blocking work without acquiring a read permit, because alerts must not queue behind exports.
     pub async fn blocking<T, E>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, E> + Send + 'static,
@@ -97,12 +95,12 @@ impl Alerts {
         self.hub.now().0
     }
 
-    /// Whether this hub has published it, as its author or because it came by transfer.
+    /// Whether this hub published the object, either as its author or by importing it from a transfer.
     pub(crate) fn is_published_here(&self, handle: &ObjectHandle) -> bool {
         handle.origin == self.hub.id()
     }
 
-    /// Whether this hub is its author.
+    /// Whether this hub is the object's author.
     pub(crate) fn is_own(&self, opened: &AuthorisedView) -> bool {
         self.is_published_here(opened.handle()) && !came_by_transfer(opened)
     }
@@ -119,14 +117,14 @@ impl Alerts {
         names
     }
 
-    /// The index with every change so far.
+    /// Applies all pending changes and returns the locked index.
     pub(crate) fn refreshed(&self) -> Result<MutexGuard<'_, Index>, ServiceError> {
         let mut index = self.index.lock();
         let reader = self.reader(&Author::service()).as_author(true);
         let rules = self.publisher.release_rules();
         let cursor = match index.position.clone() {
             Some((cursor, known)) if known == rules => cursor,
-            // Another policy may show what the last one hid.
+            // Scan everything on first use or after a policy change, which may reveal hidden alerts.
             earlier => {
                 let head = || self.access.encode_cursor(self.access.feed_head()?);
                 let cursor = earlier.map_or_else(head, |(cursor, _)| Ok(cursor))?;
@@ -184,7 +182,7 @@ impl Alerts {
         {
             let at = at.min(handle.stored.0);
             let row = MessageRow { handle, own, tlp, kind, about: uuid(about), about_version, deadline, at };
-            // That of a hub in another consortium would count as the importing hub's.
+            // Ignore receipts imported from another consortium, which would be attributed to the importing hub.
             if !(row.is_receipt() && came_by_transfer(&opened)) {
                 index.add_message(row);
             }

@@ -1,16 +1,16 @@
-//! What the service returns. Times are POSIX seconds, and identifiers hyphenated UUIDs.
+//! Response types of the alert service. Times are POSIX seconds, and identifiers are hyphenated UUIDs.
 
 use cresset_interop::alert::{Alert, Message, MessageKind, tlp_label};
 use cresset_protocol::object::marking::Tlp;
 use serde::{Deserialize, Serialize};
 
-/// Entries of one list.
+/// Maximum number of entries in one list.
 pub const LIMIT_MAX: usize = 10_000;
 
 /// A hub of the roster. Both fields are empty if it has left the roster, or if policy withholds who sent something.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct HubName {
-    /// Two letters.
+    /// Two-letter country code.
     pub country: String,
     /// DNS name.
     pub domain: String,
@@ -23,15 +23,16 @@ impl HubName {
     }
 }
 
-/// Which alerts a list holds.
+/// Selects the alerts or messages to list.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Filter {
-    /// Only alerts without an all-clear, and of sensor reports without a deadline only the newest; of messages, only other hubs' requests that this hub has not answered.
+    /// For alerts: only those without an all-clear, and only the newest of the sensor reports without a deadline. For messages:
+    /// only other hubs' requests that this hub has not answered.
     pub open: bool,
-    /// Only those whose current version was stored here at or after this time.
+    /// Only entries whose current version was stored here at or after this time.
     pub since: Option<u64>,
-    /// How many at most: 100 by default, and never more than [`LIMIT_MAX`].
+    /// Maximum number of entries: 100 by default, capped at [`LIMIT_MAX`].
     pub limit: usize,
 }
 
@@ -44,18 +45,18 @@ impl Default for Filter {
 /// The current version of an alert, with its state at this hub.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AlertEntry {
-    /// The alert.
+    /// The alert's UUID.
     pub id: String,
-    /// 1 for a new alert.
+    /// The version number, starting at 1.
     pub version: u64,
     /// The hub that sent it.
     pub from: HubName,
-    /// Whether that is this hub.
+    /// Whether this hub sent the alert.
     pub own: bool,
-    /// Its label.
+    /// The TLP label.
     #[serde(with = "tlp_label")]
     pub tlp: Tlp,
-    /// Part of an exercise.
+    /// Whether the alert is part of an exercise.
     pub exercise: bool,
     /// Whether it is an early warning for the CSIRTs network and EU-CyCLONe.
     pub early_warning: bool,
@@ -65,11 +66,11 @@ pub struct AlertEntry {
     pub stored: u64,
     /// The deadline for acknowledgements.
     pub acknowledge_by: Option<u64>,
-    /// Of another hub's alert: when this hub acknowledged it.
+    /// When this hub acknowledged the alert, if another hub sent it.
     pub acknowledged: Option<u64>,
-    /// Whether it is open and past its deadline without this hub's acknowledgement; if own, without some recipient's.
+    /// Whether the alert is open and past its deadline without an acknowledgement from this hub or, if `own`, from some recipient.
     pub overdue: bool,
-    /// Its content. Lists leave out TLP:RED content, which [`Alerts::show`](crate::Alerts::show) opens into the reading log.
+    /// The content. Lists omit TLP:RED content; [`Alerts::show`](crate::Alerts::show) returns it and logs the read.
     pub alert: Option<Alert>,
 }
 
@@ -78,41 +79,41 @@ pub struct AlertEntry {
 pub struct AlertDetail {
     /// The alert, with its content.
     pub entry: AlertEntry,
-    /// Of an own alert: one for each hub that it went to, by country. Empty for a caller outside the own organisation.
+    /// One entry per recipient, by country. Empty unless this hub sent the alert and the caller is in the hub's own organisation.
     pub receipts: Vec<Receipt>,
-    /// Early warnings that pass it on, oldest first.
+    /// Early warnings that forward the alert, oldest first.
     pub early_warnings: Vec<AlertEntry>,
-    /// Of an own early warning: the configured addresses that have accepted it.
+    /// For an early warning from this hub, the channels that have accepted it.
     pub deliveries: Vec<Delivery>,
     /// Requests, answers and false-positive reports about it, oldest first.
     pub messages: Vec<MessageEntry>,
 }
 
-/// What one recipient has done with an alert.
+/// The delivery and acknowledgement status of one recipient.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
     /// The recipient.
     pub hub: HubName,
-    /// When it stored the alert.
+    /// When the recipient stored the alert.
     pub received: Option<u64>,
-    /// When somebody there acknowledged it.
+    /// When a person at the recipient acknowledged the alert.
     pub acknowledged: Option<u64>,
-    /// Whether the deadline has passed without that.
+    /// Whether the deadline has passed without an acknowledgement.
     pub overdue: bool,
-    /// If overdue: whom to call there, as far as the hub has stated it.
+    /// The recipient's published duty contacts. Empty unless overdue.
     pub contacts: Vec<DutyContact>,
 }
 
-/// A person or desk to call. Personal data: for the own organisation only.
+/// A person or desk to call. This is personal data, shown only to the hub's own organisation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DutyContact {
     /// For example `duty-officer`.
     pub role: String,
     /// Name of the person or desk.
     pub name: String,
-    /// International numbers.
+    /// Phone numbers in international format.
     pub phones: Vec<String>,
-    /// Addresses.
+    /// Email addresses.
     pub emails: Vec<String>,
     /// For example `24/7`.
     pub hours: String,
@@ -123,42 +124,42 @@ pub struct DutyContact {
 pub struct Escalation {
     /// The alert. Its `id` and `acknowledge_by` identify the escalation.
     pub entry: AlertEntry,
-    /// The hubs that have not acknowledged it, with their contacts: the recipients of an own alert, otherwise this hub.
+    /// The hubs whose acknowledgement is missing: the late recipients if this hub sent the alert, otherwise this hub itself.
     pub missing: Vec<Receipt>,
 }
 
-/// What was sent.
+/// The result of sending an alert or message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sent {
-    /// The alert or message.
+    /// The UUID of the alert or message.
     pub id: String,
-    /// Its version.
+    /// The version that was sent.
     pub version: u64,
-    /// The hubs that get it.
+    /// The receiving hubs.
     pub recipients: Vec<HubName>,
-    /// What policy held back from them, and other things that the sender should know.
+    /// Warnings for the sender, such as fields that policy withheld.
     pub warnings: Vec<String>,
 }
 
 /// A request for information, an answer or a false-positive report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MessageEntry {
-    /// The message.
+    /// The message's UUID.
     pub id: String,
-    /// What it says.
+    /// The kind of message.
     pub kind: MessageKind,
     /// The hub that sent it.
     pub from: HubName,
-    /// Whether that is this hub.
+    /// Whether this hub sent the message.
     pub own: bool,
-    /// Its label.
+    /// The TLP label.
     #[serde(with = "tlp_label")]
     pub tlp: Tlp,
     /// When it was stored here.
     pub stored: u64,
-    /// The object that it is about; of an answer, the request.
+    /// The UUID of the object that the message is about, or of the request that it answers.
     pub about: Option<String>,
-    /// Its content. Lists leave out TLP:RED content, which [`Alerts::thread`](crate::Alerts::thread) opens into the reading log.
+    /// The content. Lists omit TLP:RED content; [`Alerts::thread`](crate::Alerts::thread) returns it and logs the read.
     pub message: Option<Message>,
 }
 
@@ -167,32 +168,32 @@ pub struct MessageEntry {
 pub struct EarlyWarningDraft {
     /// The warning.
     pub warning: Alert,
-    /// Seconds since the time of awareness.
+    /// Seconds since the sender became aware of the incident.
     pub elapsed_s: u64,
-    /// Hubs with the roster role `csirts-network` or `eu-cyclone` that policy lets have it.
+    /// Hubs with the roster role `csirts-network` or `eu-cyclone` that policy allows to receive the warning.
     pub hubs: Vec<HubName>,
-    /// Configured addresses whose ceiling allows its label.
+    /// Channels whose TLP ceiling allows the warning's label.
     pub channels: Vec<String>,
     /// Recipients that are left out, each with the reason.
     pub withheld: Vec<String>,
-    /// Why it cannot be sent, with the remedy.
+    /// Why the warning cannot be sent, and how to fix that.
     pub obstacle: Option<String>,
 }
 
-/// A configured address for early warnings.
+/// A notification channel that is configured for early warnings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Channel {
     /// Its name in the configuration.
     pub name: String,
-    /// The strictest content that it may carry.
+    /// The strictest TLP label that the channel may carry.
     pub ceiling: Tlp,
 }
 
-/// An early warning was accepted at a configured address.
+/// A successful delivery of an early warning to a channel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivery {
     /// The name of the channel.
     pub channel: String,
-    /// When.
+    /// The time of delivery.
     pub at: u64,
 }

@@ -1,4 +1,4 @@
-//! The arguments of `cresset alert`. The hub checks their values, so that every interface gives the same reasons.
+//! Arguments of `cresset alert`. The hub validates the values, so that all interfaces report the same errors.
 
 use std::path::PathBuf;
 
@@ -9,12 +9,12 @@ use clap::{Args, Subcommand};
 pub enum AlertCommand {
     /// Send an alert or a sensor report.
     Send(Box<SendArguments>),
-    /// List alerts, newest first, and whom to call about those that were not acknowledged in time.
+    /// List alerts, newest first, with the contacts to call for overdue acknowledgements.
     List {
         /// Only alerts without an all-clear.
         #[arg(long)]
         open: bool,
-        /// How many at most.
+        /// Maximum number of alerts to list.
         #[arg(long, value_name = "N", default_value_t = 50)]
         limit: usize,
     },
@@ -23,18 +23,18 @@ pub enum AlertCommand {
         /// UUID of the alert.
         id: String,
     },
-    /// Tell the sender that somebody here has seen an alert.
+    /// Acknowledge an alert: tell its sender that a person at this hub has seen it.
     Ack {
         /// UUID of the alert.
         id: String,
     },
-    /// Send an update of an own alert, with the same label and addressees.
+    /// Update an alert that this hub sent. The label and the recipients stay the same.
     Update(Box<UpdateArguments>),
-    /// Give the all-clear for an own alert.
+    /// Give the all-clear for an alert that this hub sent.
     Clear {
         /// UUID of the alert.
         id: String,
-        /// Why it is over.
+        /// Reason for the all-clear.
         #[arg(long, value_name = "TEXT")]
         note: Option<String>,
     },
@@ -42,13 +42,13 @@ pub enum AlertCommand {
     EarlyWarning {
         /// UUID of the alert.
         id: String,
-        /// Send it.
+        /// Send the early warning instead of showing a draft.
         #[arg(long)]
         send: bool,
-        /// Another title than the alert's.
+        /// Title to use instead of the alert's.
         #[arg(long, value_name = "TEXT")]
         title: Option<String>,
-        /// Another description than the alert's.
+        /// Description to use instead of the alert's.
         #[arg(long, value_name = "TEXT")]
         description: Option<String>,
         /// Your assessment.
@@ -81,13 +81,13 @@ pub enum AlertCommand {
     },
     /// List requests, answers and false-positive reports.
     Messages {
-        /// Only those about this object or request.
+        /// Only messages about this object or request.
         #[arg(conflicts_with_all = ["open", "limit"])]
         about: Option<String>,
         /// Only other hubs' requests that this hub has not answered.
         #[arg(long)]
         open: bool,
-        /// How many at most.
+        /// Maximum number of messages to list.
         #[arg(long, value_name = "N", default_value_t = 50)]
         limit: usize,
     },
@@ -95,7 +95,7 @@ pub enum AlertCommand {
 
 #[derive(Debug, Args)]
 pub struct SendArguments {
-    /// One line.
+    /// Title of the alert, on one line.
     #[arg(long, value_name = "TEXT")]
     pub(super) title: String,
     /// low, medium, high or critical.
@@ -113,7 +113,7 @@ pub struct SendArguments {
     /// When you became aware: a time, or how long ago, such as 20m [default: now].
     #[arg(long, value_name = "WHEN")]
     pub(super) aware_at: Option<String>,
-    /// Mark it as part of an exercise.
+    /// Mark the alert as part of an exercise.
     #[arg(long)]
     pub(super) exercise: bool,
     #[command(flatten)]
@@ -137,10 +137,10 @@ pub struct UpdateArguments {
     pub(super) details: Details,
 }
 
-/// What both an alert and its update may state.
+/// Options shared by new alerts and updates.
 #[derive(Debug, Args)]
 pub(super) struct Details {
-    /// Plain text.
+    /// Description, as plain text.
     #[arg(long, value_name = "TEXT")]
     pub(super) description: Option<String>,
     /// threat, vulnerability, incident, large-scale, sensor or other.
@@ -155,7 +155,7 @@ pub(super) struct Details {
     /// UUIDs of objects with the details.
     #[arg(long, value_name = "UUIDS")]
     pub(super) related: Vec<String>,
-    /// Deadline for acknowledgements: a time, a period or none. A new alert has 15m if critical and 1h if high.
+    /// Acknowledgement deadline: a time, a duration or none. New alerts default to 15m if critical and 1h if high.
     #[arg(long, value_name = "WHEN")]
     pub(super) acknowledge_by: Option<String>,
     /// For a sensor report: the kind of sensor, such as das, sonar or ais.
@@ -174,7 +174,7 @@ pub(super) struct Details {
 
 #[derive(Debug, Args)]
 pub struct MessageArguments {
-    /// What you have to say.
+    /// Text of the message.
     #[arg(long, value_name = "TEXT")]
     pub(super) text: String,
     /// UUID of one unit of the object, such as a MISP attribute.

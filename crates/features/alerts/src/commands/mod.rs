@@ -127,7 +127,7 @@ fn update_form(arguments: &UpdateArguments) -> Result<UpdateForm, CommandError> 
 
 fn sensor_form(details: &Details) -> Result<Option<SensorForm>, CommandError> {
     let Some(file) = &details.geometry else { return Ok(None) };
-    // The hub says what it expects in place of a file that is not JSON.
+    // Send invalid JSON as `false`, so that the hub's validation error describes the expected geometry.
     let geometry = serde_json::from_slice(&files::read(file, FORM_BYTES_MAX / 2)?).unwrap_or(Value::Bool(false));
     let kind = stated(&details.sensor);
     let asset = stated(&details.asset);

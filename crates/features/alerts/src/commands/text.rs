@@ -172,7 +172,7 @@ fn call(receipt: &Receipt) -> String {
         )
     };
     if receipt.contacts.is_empty() {
-        format!("  Call {hub}: it has stated no duty contacts\n")
+        format!("  Call {hub}: it has published no duty contacts\n")
     } else {
         receipt.contacts.iter().map(line).collect()
     }
@@ -210,7 +210,7 @@ fn warnings(warnings: &[String]) -> String {
     warnings.iter().map(|warning| paragraph(&format!("Warning: {warning}"), 0)).collect()
 }
 
-/// Others' text, indented so that none of its lines passes for one of ours.
+/// Wraps and indents untrusted text, so that its lines cannot be mistaken for the command's own output.
 fn paragraph(text: &str, indent: usize) -> String {
     let lines = text.lines().flat_map(|line| wrap(&clean(&line.replace('\t', "    ")), COLUMNS - indent));
     lines.map(|line| format!("{:indent$}{line}\n", "")).collect()

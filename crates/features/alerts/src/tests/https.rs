@@ -62,7 +62,7 @@ async fn accounts_get_what_their_rights_allow() {
     assert_eq!((&shown["receipts"], &shown["messages"]), (&json!([]), &json!([])));
     assert_eq!(gateway.get(&person, &format!("/alerts/{red}")).await.status, StatusCode::NOT_FOUND);
 
-    // TLP:RED opens only on request, into the reading log.
+    // TLP:RED content is returned only on explicit request, and the read is logged.
     let reads = || gateway.context.access.records(0, 1_000).unwrap().len();
     let before = reads();
     let listed = gateway.get(&cleared, "/alerts").await.json();

@@ -1,4 +1,4 @@
-//! From sending to the all-clear.
+//! Tests the lifecycle of an alert, from sending to the all-clear.
 
 use std::time::Duration;
 
@@ -49,7 +49,7 @@ async fn an_alert_is_received_acknowledged_escalated_and_cleared() {
     assert_eq!((net.ee.escalated().len(), net.lu.escalated().len()), (0, 1));
     net.at.settle();
 
-    // A new deadline asks everybody again.
+    // A new deadline requires new acknowledgements from all recipients.
     let update = UpdateForm { severity: "critical".into(), acknowledge_by: "5m".into(), ..UpdateForm::default() };
     assert_eq!(net.at.update(&operator(), alert, update.clone()).await.unwrap().version, 2);
     net.sync();

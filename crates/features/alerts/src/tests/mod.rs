@@ -106,7 +106,7 @@ impl Hub {
         while block_in_place(|| self.catch_up()).unwrap() {}
     }
 
-    /// The steps in its log, each with whether it is about an early warning.
+    /// Returns the logged alert steps, each with whether it concerns an early warning.
     fn steps(&self) -> Vec<(AlertStep, bool)> {
         let log = &self.publisher.log;
         let openings = log.store().logs.openings(&log.id, LeafIndex(0), 10_000).unwrap();
