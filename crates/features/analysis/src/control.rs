@@ -17,22 +17,18 @@ use crate::profile::{Profile, ProfileRequest};
 use crate::related::RelatedObjects;
 use crate::search::{SearchPage, SearchRequest, search};
 
-/// `POST` with a [`RelatedRequest`].
 pub(crate) const RELATED_ROUTE: &str = "/v1/search/related";
-/// `POST` with a [`ProfileRequest`].
 pub(crate) const PROFILE_ROUTE: &str = "/v1/search/profile";
 
-/// Whose related objects are wanted.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RelatedRequest {
-    /// The object's UUID.
     pub(crate) uuid: String,
 }
 
-/// `POST`: a [`SearchRequest`] [as an account](AsAccount).
+/// `POST` with a [`SearchRequest`] wrapped in [`AsAccount`].
 pub const OBJECTS_ROUTE: &str = "/v1/search/objects";
-/// `POST`: a [`LookupRequest`] likewise.
+/// `POST` with a [`LookupRequest`] wrapped in [`AsAccount`].
 pub const VALUES_ROUTE: &str = "/v1/search/values";
 
 pub(crate) fn routes(context: GatewayContext) -> Router {
@@ -53,7 +49,7 @@ async fn objects(State(context): State<GatewayContext>, body: Body) -> Answer<Se
 }
 
 async fn values(State(context): State<GatewayContext>, body: Body) -> Answer<LookupTable> {
-    // JSON writes a line break or a backslash in two bytes.
+    // Allow twice the size, because JSON escapes a line break or backslash as two bytes.
     let AsAccount { account, request } = read_json::<AsAccount<LookupRequest>>(body, 2 * LIST_BYTES_MAX).await?;
     let table = read_as_account(&context, account.as_deref(), output(request.export), move |context, reader| {
         Ok(look_up(context, reader, &request)?)

@@ -1,4 +1,4 @@
-//! Why a question gets no answer.
+//! Errors of analysis queries.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -9,13 +9,13 @@ use cresset_provenance::StoreError;
 use serde_json::json;
 use thiserror::Error;
 
-/// Characters of the caller's text that a message repeats.
+/// Maximum number of characters of user input quoted in an error message.
 const QUOTED_CHARS_MAX: usize = 60;
 
-/// A question was not answered.
+/// An error from a search, look-up or other analysis query.
 #[derive(Debug, Error)]
 pub enum AnalysisError {
-    /// The question is invalid.
+    /// The query is invalid.
     #[error(transparent)]
     Query(#[from] QueryError),
     /// The store failed.
@@ -23,24 +23,24 @@ pub enum AnalysisError {
     Store(#[from] StoreError),
 }
 
-/// What is wrong with a field of a request.
+/// An invalid field in a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueryError {
     /// The name of the field.
     pub field: &'static str,
-    /// The character of its text at which the fault is, from 1.
+    /// The 1-based character position of the error in the field.
     pub position: Option<usize>,
     /// The cause, and what to do.
     pub reason: String,
 }
 
 impl QueryError {
-    /// A fault of a field as a whole.
+    /// Creates an error without a position.
     pub fn new(field: &'static str, reason: impl Into<String>) -> Self {
         Self { field, position: None, reason: reason.into() }
     }
 
-    /// A value that a field does not take.
+    /// Creates an error for an unexpected value.
     pub fn expected(field: &'static str, value: &str, expected: impl Display) -> Self {
         Self::new(field, format!("expected {expected}, not {}", quoted(value)))
     }
@@ -55,7 +55,7 @@ impl Display for QueryError {
 
 impl std::error::Error for QueryError {}
 
-/// The beginning of a caller's text, for a message.
+/// Truncates, escapes and quotes user input for an error message.
 pub(crate) fn quoted(text: &str) -> String {
     format!("`{}`", beginning(text, QUOTED_CHARS_MAX).escape_debug())
 }

@@ -1,4 +1,4 @@
-//! Answers as files.
+//! Exports results as files.
 
 use cresset_hub::access::{Marks, Output, Reader};
 use cresset_interop::spreadsheet::quote;
@@ -6,27 +6,27 @@ use cresset_policy::Surface;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The form of an answer that is to be saved. It never has TLP:RED.
+/// The file format of an export. Exports never contain TLP:RED.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Export {
-    /// For spreadsheets.
+    /// CSV, for spreadsheets.
     Csv,
-    /// The usual answer.
+    /// The normal JSON response, as a file.
     Json,
 }
 
-/// What the caller makes its reader for.
+/// Returns the `Output` with which to create the reader for this export format.
 pub fn output(export: Option<Export>) -> Output {
     if export == Some(Export::Csv) { Output::staff(Surface::Csv, Marks::Exercise) } else { Output::INTERACTIVE }
 }
 
-/// A row of CSV in which no cell is a formula.
+/// Formats a CSV row, escaping cells that a spreadsheet would run as formulas.
 pub fn csv_row<const N: usize>(cells: [&str; N]) -> String {
     cells.map(quote).join(",") + "\r\n"
 }
 
-/// The reader for an answer that may be an export.
+/// Returns `reader`, without access to TLP:RED if the result is exported.
 pub(crate) fn narrowed<'a>(reader: &Reader<'a>, export: Option<Export>) -> Reader<'a> {
     if export.is_some() { reader.without_red() } else { reader.clone() }
 }

@@ -1,4 +1,4 @@
-//! Answers over the pool: search, related objects, values and exploited vulnerabilities.
+//! Analysis of stored objects: search, related objects, value look-ups and exploited vulnerabilities.
 //!
 //! The crate is internal to the node: its API may change in any release.
 

@@ -1,4 +1,4 @@
-//! Which values of a pasted list are known.
+//! Bulk look-up: reports which values of a list are known.
 
 use std::collections::{BTreeSet, HashSet};
 use std::ops::ControlFlow;
@@ -18,64 +18,64 @@ use crate::error::{AnalysisError, QueryError, quoted};
 use crate::export::{Export, csv_row, narrowed};
 use crate::row::origin_country;
 
-/// Values of one list.
+/// Maximum number of values in one list.
 pub const VALUES_MAX: usize = 10_000;
-/// Bytes of its text.
+/// Maximum size of a list, in bytes.
 pub const LIST_BYTES_MAX: usize = 4 << 20;
 
-/// Objects that are counted for one value: its share of [`OBJECTS_SHARED`], within these bounds.
+/// Budget of counted objects per request. Each value gets an equal share, clamped to `OBJECTS_MIN..=OBJECTS_MAX`.
 const OBJECTS_SHARED: usize = 100_000;
 const OBJECTS_MIN: usize = 100;
 const OBJECTS_MAX: usize = 1_000;
 /// A line of up to this many words may be one value, such as a file name.
 const PHRASE_WORDS_MAX: usize = 4;
 
-/// A list of values.
+/// A list of values to look up.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct LookupRequest {
-    /// Values in any spelling, each taken as it is.
+    /// Values in any spelling. Each entry is treated as one value.
     pub values: Vec<String>,
-    /// Pasted text: a value on each line, or lists and sentences, of which the indicators are taken.
+    /// Pasted text with one value per line. Indicators are also extracted from lists and sentences.
     pub text: String,
-    /// Asks for a file.
+    /// Returns the result as a file in this format.
     pub export: Option<Export>,
 }
 
-/// What is known of a list.
+/// The results of a bulk look-up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LookupTable {
     /// Each distinct value, in the order of the list.
     pub values: Vec<LookupRow>,
-    /// Whether the hub cannot read some of its objects, so that an unknown value may be in one.
+    /// Whether some stored objects are unreadable, so that a value may wrongly appear unknown.
     pub incomplete: bool,
 }
 
-/// What is known of one value. It is unknown if no object has it.
+/// The look-up result for one value. A value is unknown if no object contains it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LookupRow {
-    /// As it was given.
+    /// The value as submitted.
     pub value: String,
-    /// What it was read as, such as `IPv4 address`.
+    /// The detected type, such as `IPv4 address`.
     pub kind: String,
-    /// The objects that have it.
+    /// The number of objects that contain the value.
     pub objects: usize,
-    /// Whether further ones have it, which neither `objects` nor `countries` counts.
+    /// Whether more objects contain the value than `objects` and `countries` cover.
     pub more: bool,
-    /// The countries of the hubs that published them, as far as they may be named.
+    /// The countries of the publishing hubs, except where policy withholds them.
     pub countries: Vec<String>,
-    /// The origins of those that came by transfer, such as `FI in north`. `countries` has those of the importing hubs.
+    /// The origins of objects imported by transfer, such as `FI in north`. For these, `countries` lists the importing hubs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub imported_from: Vec<String>,
-    /// When the first of all was stored here, in POSIX seconds.
+    /// When the earliest matching object was stored here, in POSIX seconds.
     pub first_report: Option<u64>,
-    /// When the last of all was.
+    /// When the latest matching object was stored here.
     pub last_report: Option<u64>,
-    /// Why it must not be blocked, such as `a public DNS resolver`; `null` if it may be.
+    /// Why the value is benign and must not be blocked, such as `a public DNS resolver`; otherwise `null`.
     pub benign: Option<String>,
 }
 
-/// Looks up each value of a list. The reader is one for the [`output`](crate::export::output) of the request. It blocks.
+/// Looks up each value of a list. Blocks. `reader` must be created with the request's [`output`](crate::export::output).
 pub fn look_up(
     context: &GatewayContext,
     reader: &Reader<'_>,
@@ -108,7 +108,7 @@ pub fn look_up(
         let countries = BTreeSet::from_iter(results.iter().filter_map(|(country, ..)| *country));
         let origins = BTreeSet::from_iter(results.iter().filter_map(|(_, origin, _)| origin.as_ref()));
         let reason = parse_value(&value).ok().and_then(|value| guard.check(&value));
-        // It would tell one constituent who the others are.
+        // Hide the `Own` reason from constituents, because it would reveal who the other constituents are.
         let reason = reason.filter(|reason| is_own || reason.category != Category::Own);
         rows.push(LookupRow {
             value,
@@ -125,7 +125,7 @@ pub fn look_up(
     Ok(LookupTable { values: rows, incomplete: context.access.is_incomplete() })
 }
 
-/// The values of a pasted text: one on each line; of a list or a sentence, the indicators in it. Each once.
+/// Extracts the distinct values from pasted text: one per line, or the indicators within a list or sentence.
 pub fn values_in(text: &str) -> Vec<String> {
     distinct(text.lines().flat_map(values_of_line), usize::MAX)
 }
@@ -135,7 +135,7 @@ pub fn is_text(value: &str) -> bool {
     Sought::read(value).kind() == "text"
 }
 
-/// What a value is read as, and the terms of which an object with it has one.
+/// Returns the detected type of a value, and the alternative index terms that match it.
 pub fn value_terms(value: &str) -> (&'static str, Vec<Term>) {
     let sought = Sought::read(value);
     match ObjectUuid::parse_hyphenated(value) {
@@ -165,14 +165,14 @@ impl LookupRequest {
 }
 
 impl LookupRow {
-    /// Whether any object has it.
+    /// Whether any object contains the value.
     pub const fn is_known(&self) -> bool {
         self.objects > 0
     }
 }
 
 impl LookupTable {
-    /// The values with a header row.
+    /// Renders the table as CSV with a header row.
     pub fn to_csv(&self) -> String {
         let yes_or_no = |flag: bool| if flag { "yes" } else { "no" };
         let mut csv = csv_row([
@@ -219,13 +219,12 @@ fn values_of_line(line: &str) -> Vec<String> {
     }
 }
 
-/// The first `limit` values that are neither empty nor repeated.
 fn distinct(values: impl Iterator<Item = String>, limit: usize) -> Vec<String> {
     let mut seen = HashSet::new();
     values.filter(|value| !value.is_empty() && seen.insert(value.clone())).take(limit).collect()
 }
 
-/// When the first object with a value was stored, in one direction of time.
+/// Returns when the oldest or newest matching object was stored, depending on `direction`.
 fn first(reader: &Reader<'_>, terms: &[Term], direction: Direction) -> Result<Option<u64>, StoreError> {
     let query = Query { terms: vec![terms.to_vec()], ..Query::default() };
     let mut stored = None;

@@ -1,4 +1,4 @@
-//! A value or topic in an answer.
+//! A value or topic in a response.
 
 use std::fmt::Display;
 
@@ -12,7 +12,7 @@ pub struct Mention {
     pub kind: String,
     /// A topic's name, or a value in canonical form.
     pub name: String,
-    /// Objects that have it, of those that the answer covers.
+    /// How many of the objects covered by the response contain it.
     pub objects: usize,
 }
 

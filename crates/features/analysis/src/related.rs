@@ -1,4 +1,4 @@
-//! The objects that are related to one, with the reasons for each. [`Reader::related`] finds and ranks them.
+//! Lists the objects related to a given object, with reasons. [`Reader::related`] finds and ranks them.
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, COMMON_ABOVE, Correlation, FEATURES_MAX, Hit, Reader};
@@ -12,54 +12,53 @@ use crate::error::{AnalysisError, QueryError};
 use crate::mention::Mention;
 use crate::row::ObjectRow;
 
-/// Shared values, and shared techniques, that are named for each related object.
+/// Maximum number of shared values, and of shared techniques, listed per related object.
 const REASONS_MAX: usize = 10;
 
-/// An object with those that share its values or ATT&CK techniques.
+/// An object, and the objects that share its values or ATT&CK techniques.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RelatedObjects {
-    /// The object that was asked about.
+    /// The requested object.
     pub object: ObjectRow,
-    /// The best 20, best first.
+    /// The 20 highest-scoring related objects, best first.
     pub related: Vec<RelatedObject>,
-    /// How many are related.
+    /// The total number of related objects.
     pub total: usize,
-    /// What was looked up.
+    /// How many of the object's values and techniques were looked up.
     pub coverage: RelatedCoverage,
 }
 
 /// A related object and the reasons.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RelatedObject {
-    /// Which one.
+    /// The related object.
     pub object: ObjectRow,
-    /// Up to 1 for its values and up to 1 for its techniques. It grows with the share of both objects that they have in common, and
-    /// with how rare that is.
+    /// The similarity: up to 1 for shared values plus up to 1 for shared techniques. Larger and rarer overlaps score higher.
     pub score: f64,
-    /// How many values both have.
+    /// The number of shared values.
     pub shared_values: usize,
-    /// How many techniques both have.
+    /// The number of shared techniques.
     pub shared_techniques: usize,
-    /// The ten rarest of those values, then of those techniques.
+    /// The ten rarest shared values, followed by the ten rarest shared techniques.
     pub reasons: Vec<Mention>,
 }
 
 /// Which of an object's values and techniques were looked up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RelatedCoverage {
-    /// How many it has.
+    /// The number of values and techniques in the object.
     pub terms: usize,
-    /// How many were looked up. Benign values are not.
+    /// How many were looked up. Benign values are skipped.
     pub looked_up: usize,
-    /// How many of those relate nothing, because more than 50 objects have them.
+    /// How many were ignored because more than 50 objects contain them.
     pub common: usize,
-    /// Whether the limit of 1,000 left any out.
+    /// Whether any were skipped because of the limit of 1,000.
     pub cut: bool,
     /// Whether any were left out because the hub is still indexing its objects.
     pub indexing: bool,
 }
 
-/// The objects that are related to the one with a UUID; `None` if that is absent or hidden. It reads no TLP:RED, and blocks.
+/// Finds the objects related to `uuid`, or returns `None` if it is absent or hidden. Reads no TLP:RED. Blocks.
 pub fn related(
     context: &GatewayContext,
     reader: &Reader<'_>,
@@ -71,7 +70,7 @@ pub fn related(
     Ok(reader.get(&id)?.map(|shown| related_to(context, &reader, &shown)).transpose()?)
 }
 
-/// The same for an object that is open, perhaps with its TLP:RED.
+/// Finds the objects related to an already opened view, which may include TLP:RED.
 pub fn related_to(
     context: &GatewayContext,
     reader: &Reader<'_>,
@@ -101,7 +100,7 @@ pub fn related_to(
 }
 
 impl RelatedObject {
-    /// What both have, such as `2 values and 1 technique`.
+    /// Describes the overlap, such as `2 values and 1 technique`.
     pub fn in_common(&self) -> String {
         let counted = |(count, noun): (usize, &str)| match count {
             0 => None,
@@ -114,7 +113,7 @@ impl RelatedObject {
 }
 
 impl RelatedCoverage {
-    /// What was looked up, in sentences.
+    /// Describes the coverage for display.
     pub fn note(&self) -> String {
         let Self { terms, looked_up, common, cut, indexing } = *self;
         let mut note = format!("Looked up {looked_up} of its {terms} values and techniques");

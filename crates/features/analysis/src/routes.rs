@@ -1,4 +1,4 @@
-//! The HTTPS routes. What is sought is posted, so that it stays out of URLs, histories and proxy logs.
+//! The HTTPS routes. Search terms are sent by POST to keep them out of URLs, histories and proxy logs.
 
 use std::sync::Arc;
 
@@ -26,21 +26,21 @@ use crate::related::{RelatedObjects, related};
 use crate::search::{SearchPage, SearchRequest, search};
 use crate::{control, pages};
 
-/// Bytes of a request that carries no list.
+/// Maximum size of a request other than a bulk look-up.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
 
-/// The routes of the analysis.
+/// The analysis feature's routes and pages.
 pub struct AnalysisGateway {
     context: GatewayContext,
 }
 
 impl AnalysisGateway {
-    /// For a running hub.
+    /// Creates the feature for a running hub.
     pub fn new(context: &GatewayContext) -> Self {
         Self { context: context.clone() }
     }
 
-    /// The description of its routes, without a running hub.
+    /// Returns the OpenAPI description of the routes. Needs no running hub.
     pub fn describe() -> OpenApi {
         routes().into_openapi()
     }
@@ -93,7 +93,7 @@ async fn objects(State(context): State<GatewayContext>, caller: Caller, body: Bo
     let export = request.export;
     let started = Instant::now();
     let page = read_as(&access, caller, output(export), move |reader| Ok(search(&context, reader, &request)?)).await?;
-    // The index also finds hidden objects, and ruling one out takes a moment.
+    // Pad the response time, which would otherwise reveal that hidden objects matched.
     pad_search(started).await;
     let mut response = respond(&page, export, SearchPage::to_csv);
     response.headers_mut().insert(RESULT_COUNT, page.hits.len().into());
@@ -103,7 +103,7 @@ async fn objects(State(context): State<GatewayContext>, caller: Caller, body: Bo
     Ok(response)
 }
 
-/// Says for up to 10,000 values which are known, from where and since when.
+/// Looks up as many as 10,000 values, and reports which are known, from where and since when.
 #[utoipa::path(
     post,
     path = "/search/values",
@@ -113,7 +113,7 @@ async fn objects(State(context): State<GatewayContext>, caller: Caller, body: Bo
     extensions(("x-only-reads" = json!(true)))
 )]
 async fn values(State(context): State<GatewayContext>, caller: Caller, body: Body) -> Result<Response, HttpError> {
-    // JSON writes a line break or a backslash in two bytes.
+    // Allow twice the size, because JSON escapes a line break or backslash as two bytes.
     let request: LookupRequest = read_json(body, 2 * LIST_BYTES_MAX).await?;
     let access = context.access.clone();
     let export = request.export;
@@ -124,13 +124,13 @@ async fn values(State(context): State<GatewayContext>, caller: Caller, body: Bod
     Ok(respond(&table, export, LookupTable::to_csv))
 }
 
-/// Tells who reported a value, a tag or a topic when, who has seen it, how it scores, and what it is seen with.
+/// Returns the profile of a value, tag or topic: its reporters, sightings, score, and co-occurring values and topics.
 #[utoipa::path(
     post,
     path = "/search/profile",
     tag = "Search",
     request_body = ProfileRequest,
-    responses((status = 200, description = "What its newest objects say, also if there is none.", body = Profile)),
+    responses((status = 200, description = "The profile. It is also returned if no object matches.", body = Profile)),
     extensions(("x-only-reads" = json!(true)))
 )]
 async fn subject_profile(
@@ -147,13 +147,13 @@ async fn subject_profile(
     Ok(Json(found))
 }
 
-/// Finds the objects that share rare values or ATT&CK techniques with one, and gives the reasons for each.
+/// Finds the objects that share rare values or ATT&CK techniques with the given object, with the reasons for each.
 #[utoipa::path(
     get,
     path = "/search/related/{uuid}",
     tag = "Search",
     params(("uuid" = String, Path, description = "UUID of the object")),
-    responses((status = 200, description = "The best 20.", body = RelatedObjects))
+    responses((status = 200, description = "The 20 highest-scoring related objects.", body = RelatedObjects))
 )]
 async fn related_objects(
     State(context): State<GatewayContext>,

@@ -12,32 +12,32 @@ use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Tags in a row, and the bytes of the longest.
+/// Maximum number of tags in a row, and maximum length of a tag.
 const TAGS_MAX: usize = 32;
 const TAG_BYTES_MAX: usize = 256;
 
-/// The current version of an object, as far as the reader sees it.
+/// A summary of an object's current version, limited to what the reader may see.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ObjectRow {
     /// Its UUID.
     pub uuid: String,
-    /// Shortened; empty if it has none, or if that is withheld.
+    /// The shortened title; empty if there is none or policy withholds it.
     pub title: String,
-    /// Whether it has exercise data; absent if not.
+    /// Whether the object contains exercise data. Omitted if false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exercise: bool,
     /// Such as `misp`, `stix`, `csaf` or `alert`.
     pub format: String,
-    /// The strictest label of what is shown, such as `TLP:AMBER`.
+    /// The strictest label of the visible parts, such as `TLP:AMBER`.
     #[serde(with = "tlp_label")]
     #[schema(value_type = String)]
     pub tlp: Tlp,
-    /// The country of the hub that published it; `null` if that must not be named.
+    /// The publishing hub's country; `null` if policy withholds it.
     pub country: Option<String>,
     /// Its origin if it came by transfer, such as `FI in north`. `country` is then that of the importing hub.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub imported_from: Option<String>,
-    /// The organisation that created it; `null` if the object does not say, or if it must not be named.
+    /// The creating organisation; `null` if it is not stated or policy withholds it.
     pub organisation: Option<String>,
     /// When this hub stored this version, in POSIX seconds.
     pub stored_at: u64,
@@ -45,7 +45,7 @@ pub struct ObjectRow {
     pub tags: Vec<String>,
 }
 
-/// What a row takes from the content.
+/// The fields of a row that come from the object's content.
 #[derive(Clone)]
 struct Heading {
     title: String,
@@ -60,13 +60,13 @@ pub fn origin_country(context: &GatewayContext, handle: &ObjectHandle, grant: &G
 }
 
 impl ObjectRow {
-    /// The row of an object that is open. Add [its origin](Self::with_origin) before it is shown.
+    /// Builds the row for an opened object. Add [its origin](Self::with_origin) before showing it.
     pub fn of_view(context: &GatewayContext, shown: &AuthorisedView) -> Self {
         Self::new(context, shown.handle(), shown.grant(), Heading::of(context, shown))
     }
 
-    /// The same row for an object that this reader has listed. It is opened only if a part of it is withheld. Reading TLP:RED is
-    /// logged. `None` if it cannot be read.
+    /// Builds the row for an object that `reader` has listed, or returns `None` if it is unreadable. The object is opened only if
+    /// part of it is withheld. Reading TLP:RED is logged.
     pub fn of(context: &GatewayContext, reader: &Reader<'_>, listed: &Listed) -> Result<Option<Self>, StoreError> {
         let Listed { handle, grant } = listed;
         let heading = if grant.shows_all() {
@@ -77,7 +77,7 @@ impl ObjectRow {
                 tags: first_tags(described.tags.into_iter().map(str::to_owned).collect()),
             })
         } else if grant.strictest_tlp() == Tlp::Red {
-            // A memoised heading would not be logged if only a tag is TLP:RED.
+            // Bypass the cache, which would not log the read if only a tag is TLP:RED.
             reader.open(handle)?.map(|shown| Heading::of(context, &shown))
         } else {
             reader.derive(handle, |shown| Some(Heading::of(context, &shown)))?.as_deref().cloned()
@@ -85,8 +85,7 @@ impl ObjectRow {
         Ok(heading.map(|heading| Self::new(context, handle, grant, heading)))
     }
 
-    /// Adds the origin of an object that came by transfer. This is a step of its own, so that rows which are only sorted cost no
-    /// verification.
+    /// Adds the origin of an imported object. This is a separate step, so that rows used only for sorting need no verification.
     pub fn with_origin(self, reader: &Reader<'_>, handle: &ObjectHandle, grant: &Grant) -> Result<Self, StoreError> {
         Ok(Self { imported_from: reader.imported_from(handle, grant)?, ..self })
     }
@@ -131,7 +130,7 @@ fn first_tags(mut tags: Vec<String>) -> Vec<String> {
     tags
 }
 
-/// A label as FIRST writes it.
+/// Serialises a TLP label in FIRST's notation.
 mod tlp_label {
     use cresset_protocol::object::marking::Tlp;
     use serde::de::Error;

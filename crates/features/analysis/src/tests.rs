@@ -107,7 +107,7 @@ async fn words_values_topics_and_filters_select_objects_of_every_format() {
         (json!({ "sectors": ["energy", "health"] }), &[5, 2]),
         (json!({ "formats": ["stix", "alert"] }), &[5, 4]),
         (json!({ "tlp": ["amber"] }), &[2]),
-        // The origin of the third must not be named.
+        // Policy withholds the origin of event 3.
         (json!({ "countries": ["at"], "text": "heron" }), &[4, 1]),
         (json!({ "countries": ["EE"] }), &[]),
         (json!({ "until": "2020-01-01" }), &[]),

@@ -17,19 +17,19 @@ use crate::profile::{Profile, ProfileRequest, ProfileVerdict};
 pub struct LookupArguments {
     /// An address, network, domain, URL, hash, CVE id or ATT&CK id, defanged or not.
     value: Option<String>,
-    /// A whole tag instead.
+    /// Look up a complete tag instead of a value.
     #[arg(long)]
     tag: Option<String>,
-    /// A name as titles and texts write it, such as that of a campaign.
+    /// Look up a name that appears in titles and texts, such as a campaign name.
     #[arg(long, value_name = "WORDS")]
     name: Option<String>,
-    /// An actor, malware, campaign, technique, vulnerability or product instead, such as `actor:APT28`.
+    /// Look up an actor, malware, campaign, technique, vulnerability or product, such as `actor:APT28`.
     #[arg(long, value_name = "KIND:NAME")]
     topic: Option<String>,
-    /// List this many of its objects, 200 at most [default: 20].
+    /// Number of matching objects to list, at most 200 [default: 20].
     #[arg(long)]
     limit: Option<usize>,
-    /// Answer with what this account sees [default: what a person of your own organisation sees].
+    /// Show only what this account may see [default: what a person in your own organisation may see].
     #[arg(long, value_name = "NAME")]
     account: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! `cresset related`: the objects that share values or techniques with one.
+//! `cresset related`: lists the objects that share values or techniques with a given object.
 
 use clap::Args;
 use cresset_api::client::Client;
@@ -15,7 +15,7 @@ use crate::row::ObjectRow;
 pub struct RelatedArguments {
     /// The object's UUID.
     uuid: String,
-    /// Answer with what this account sees [default: what a person of your own organisation sees].
+    /// Show only what this account may see [default: what a person in your own organisation may see].
     #[arg(long, value_name = "NAME")]
     account: Option<String>,
 }
@@ -63,7 +63,7 @@ pub(crate) fn title(object: &ObjectRow) -> String {
     mark_exercise(if object.title.is_empty() { "(no title)" } else { &object.title }, object.exercise)
 }
 
-/// A hub's country, the origin of an import and an organisation, each of which policy can withhold.
+/// Formats a reporter from its country, import origin and organisation. Policy may withhold any of them.
 pub(crate) fn reporter(country: Option<&str>, imported_from: Option<&str>, organisation: Option<&str>) -> String {
     let country = through(imported_from, country.unwrap_or("not named"));
     match organisation {

@@ -1,4 +1,4 @@
-//! What is known about a value, a tag or a topic.
+//! Response types for the profile of a value, tag or topic.
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_ui::text::counted;
@@ -8,14 +8,14 @@ use utoipa::ToSchema;
 use crate::mention::Mention;
 use crate::row::ObjectRow;
 
-/// What the objects that the reader sees say about a value, a tag or a topic. TLP:RED is never part of it. Times are POSIX seconds.
+/// A summary of the visible objects that contain a value, tag or topic (the subject). Excludes TLP:RED. Times are POSIX seconds.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Profile {
     /// A value in canonical form, the tag, or the topic's name.
     pub name: String,
     /// `tag`, the kind of the topic, or the type of the value in words.
     pub kind: String,
-    /// What it amounts to.
+    /// The overall verdict.
     pub verdict: ProfileVerdict,
     /// The reason for the verdict, as a sentence.
     pub explanation: String,
@@ -23,106 +23,106 @@ pub struct Profile {
     pub score: Option<u8>,
     /// The catalogues that list it as exploited, if it is a vulnerability.
     pub exploited: Vec<String>,
-    /// The objects that everything here is counted in.
+    /// Which objects the counts are based on.
     pub coverage: ProfileCoverage,
-    /// Who reported it, the earliest first.
+    /// Who reported the subject, earliest first.
     pub reporters: Vec<ReporterTally>,
     /// Objects by the day on which they arrived, the earliest first.
     pub days: Vec<DayTally>,
     /// Sightings of the value, or of any indicator in the objects of a tag or topic. This hub comes first.
     pub sightings: Vec<SightingTally>,
-    /// Topics of the same objects, by kind and the most frequent first.
+    /// Other topics in the same objects, grouped by kind, most frequent first.
     pub seen_with_topics: Vec<Mention>,
-    /// Values of the same objects, the most frequent first.
+    /// Other values in the same objects, most frequent first.
     pub seen_with_values: Vec<Mention>,
-    /// The newest first.
+    /// The matching objects, newest first.
     pub objects: Vec<ObjectRow>,
     /// The object and the attribute on which to record a sighting of the value.
     #[serde(skip)]
     pub sighting_target: Option<(ObjectUuid, ObjectUuid)>,
 }
 
-/// What a profile amounts to.
+/// The overall verdict of a profile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ProfileVerdict {
-    /// No object has it.
+    /// No object contains the subject.
     Unknown,
-    /// Objects have it, and none marks it for detection.
+    /// Objects contain the subject, but none marks it for detection.
     Reported,
-    /// It is a valid indicator for detection.
+    /// A valid indicator for detection.
     Active,
-    /// The same with a score below the recommended minimum.
+    /// A valid indicator whose score is below the recommended minimum.
     Stale,
-    /// None of its reports is valid now.
+    /// No report of the indicator is currently valid.
     Expired,
-    /// A sighting that binds the reader calls it a false positive.
+    /// A sighting that applies to the reader marks the indicator as a false positive.
     FalsePositive,
-    /// It is never used for detection.
+    /// A benign value, which is never used for detection.
     Benign,
-    /// It is a vulnerability that is known to be exploited.
+    /// A vulnerability that is known to be exploited.
     Exploited,
 }
 
-/// The objects that a profile covers: the newest.
+/// The extent of a profile, which covers only the newest matching objects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProfileCoverage {
-    /// How many.
+    /// The number of objects covered.
     pub objects: usize,
-    /// Whether older ones have it, too.
+    /// Whether older objects also match.
     pub more: bool,
-    /// How many of them were read for what it is seen with.
+    /// How many of the objects were scanned for co-occurring values and topics.
     pub seen_with_objects: usize,
     /// Whether the hub cannot read some of its objects.
     pub incomplete: bool,
 }
 
-/// The objects of one organisation from one country's hubs.
+/// The matching objects from one organisation and country.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReporterTally {
-    /// `null` if it must not be named.
+    /// The publishing hub's country; `null` if policy withholds it.
     pub country: Option<String>,
     /// Their origin if they came by transfer, such as `FI in north`. `country` is then that of the importing hub.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub imported_from: Option<String>,
-    /// `null` if the objects do not say, or if it must not be named.
+    /// The creating organisation; `null` if it is not stated or policy withholds it.
     pub organisation: Option<String>,
-    /// How many.
+    /// The number of objects.
     pub objects: usize,
-    /// When the current version of the earliest arrived here.
+    /// When the earliest object's current version arrived here.
     pub first: u64,
-    /// The same for the latest.
+    /// When the latest object's current version arrived here.
     pub last: u64,
 }
 
 /// The objects of one day.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DayTally {
-    /// Its start, in UTC.
+    /// The start of the day, in UTC.
     pub day: u64,
-    /// How many.
+    /// The number of objects.
     pub objects: usize,
 }
 
 /// The sightings from one country's hubs, or from this hub.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SightingTally {
-    /// `null` if it must not be named.
+    /// The reporting hub's country; `null` if policy withholds it.
     pub country: Option<String>,
     /// Whether accounts of this hub reported them.
     pub this_hub: bool,
-    /// Those that say it was seen.
+    /// The number of positive sightings.
     pub seen: usize,
-    /// Those that call it a false positive.
+    /// The number of false-positive sightings.
     pub false_positives: usize,
-    /// Those that call it expired.
+    /// The number of expiration sightings.
     pub expired: usize,
-    /// The time of the latest.
+    /// The time of the latest sighting.
     pub last: u64,
 }
 
 impl ProfileVerdict {
-    /// Its name for people.
+    /// The display name.
     pub const fn label(self) -> &'static str {
         match self {
             Self::Unknown => "Not known",
@@ -138,7 +138,7 @@ impl ProfileVerdict {
 }
 
 impl ProfileCoverage {
-    /// What is left out, in sentences; empty if nothing is.
+    /// Describes the gaps in coverage. Empty if there are none.
     pub fn note(&self) -> String {
         let Self { objects, more, seen_with_objects, incomplete } = *self;
         let notes = [

@@ -1,4 +1,4 @@
-//! What the indicators and sightings of a subject's objects say about it.
+//! Collects the indicators and sightings of a profile's subject, and scores them.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -20,16 +20,16 @@ use super::subject::Subject;
 #[derive(Default)]
 pub(super) struct Evidence {
     reports: Vec<(Option<HubId>, Report)>,
-    /// The indicator of the newest report, with no other value than the subject.
+    /// The indicator of the newest report, reduced to the value that matches the subject.
     newest: Option<(ObjectHandle, Indicator)>,
-    /// By whether they are from elsewhere, and by country.
+    /// Keyed by (from another hub, country), so that this hub sorts first.
     sightings: BTreeMap<(bool, Option<String>), SightingTally>,
     /// The object and the attribute that a new sighting is recorded on.
     pub(super) sighting_target: Option<(ObjectUuid, ObjectUuid)>,
 }
 
 impl Evidence {
-    /// Adds an object that is older than those before it.
+    /// Adds one object. Objects must be added newest first.
     pub(super) fn add(
         &mut self,
         context: &GatewayContext,
@@ -58,7 +58,7 @@ impl Evidence {
                 else {
                     continue;
                 };
-                // A sighting of a network would keep all of its addresses young.
+                // Do not record a sighting on an enclosing network, which would refresh the score of all its addresses.
                 let is_wider = matches!(value, Observable::Network(_)) && !subject.is(&value);
                 if self.sighting_target.is_none() && !is_wider && sightable.contains(&indicator.uuid) {
                     self.sighting_target = Some((handle.object.uuid, indicator.uuid));
@@ -93,12 +93,12 @@ impl Evidence {
         tally.last = tally.last.max(reported.sighting.seen.min(reported.stored).0);
     }
 
-    /// This hub first.
     pub(super) fn sightings(&self) -> Vec<SightingTally> {
         self.sightings.values().cloned().collect()
     }
 
-    /// `None` if no object marks it for detection. If older objects were left out, a false positive in one of them still counts.
+    /// Scores the subject, or returns `None` if no object marks it for detection. If `is_partial`, false positives in the omitted
+    /// older objects still count.
     pub(super) fn assessment(
         &self,
         context: &GatewayContext,
@@ -118,7 +118,7 @@ impl Evidence {
     }
 }
 
-/// Whether a report of a value is one of the subject, as block lists take it: they have no ports, and a network blocks its addresses.
+/// Whether `value` covers the subject as it would in a block list: ports are ignored, and a network covers its addresses.
 fn stands_for(subject: &Subject, itself: &Observable, value: &Observable) -> bool {
     match (value, itself) {
         (Observable::Network(network), Observable::Address(address)) => network.contains(address),

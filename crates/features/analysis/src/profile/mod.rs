@@ -1,7 +1,6 @@
-//! The profile of a value, a tag or a topic: who reported it when, who has seen it, how it scores, and what it is seen with.
+//! The profile of a value, tag or topic: its reporters, sightings, score, and co-occurring values and topics.
 //!
-//! It covers the newest objects only, so that a tag on a million objects costs no more than one on a few hundred. Every limit counts
-//! what the reader sees.
+//! A profile covers only the newest objects, which bounds its cost. Limits count only objects that are visible to the reader.
 
 mod answer;
 mod evidence;
@@ -28,11 +27,10 @@ use crate::error::{AnalysisError, QueryError};
 use crate::exploited::Exploited;
 use crate::row::ObjectRow;
 
-/// Objects that a profile covers.
+/// Maximum number of objects that a profile covers.
 pub const OBJECTS_MAX: usize = 200;
-/// It covers fewer once they have so many units together.
+/// No more objects are added once their units reach this total.
 const UNITS_MAX: usize = 20_000;
-/// Objects that are listed by default.
 const LISTED: usize = 20;
 const DAY_S: u64 = 86_400;
 
@@ -47,7 +45,7 @@ pub fn profile(
     if limit > OBJECTS_MAX {
         return Err(QueryError::new("limit", format!("at most {OBJECTS_MAX} objects can be listed")).into());
     }
-    // TLP:RED is opened only on request, and must not show in what is said about a value that travels further.
+    // Exclude TLP:RED: it is opened only on request, and must not leak through the profile of a more widely shared value.
     let reader = &reader.of_all_formats().without_red().unmarked();
     let query = Query { terms: vec![subject.terms()], ..Query::default() };
     let timeline = Timeline { query, ..Timeline::default() };
@@ -73,7 +71,7 @@ pub fn profile(
 
     let guard = context.publisher.benign.guard();
     let value = matches!(subject, Subject::Value { .. }).then(|| parse_value(subject.name()).ok()).flatten();
-    // Which names and networks are the constituents' is the hub's own knowledge.
+    // Only the hub's own organisation may learn which domains and networks belong to constituents.
     let is_told = |reason: &Reason| reason.category != Category::Own || reader.principal().client.kind.is_own();
     let benign = value.and_then(|value| guard.check(&value)).filter(|reason| is_told(reason) || !objects.is_empty());
     let benign = benign.map(|reason| if is_told(&reason) { reason.to_string() } else { "known as benign".to_owned() });
@@ -119,7 +117,7 @@ pub fn profile(
     })
 }
 
-/// The catalogues that list a vulnerability as exploited, and what they say, as sentences for others to follow.
+/// Returns the lists that name the subject as exploited, and the opening sentences of the explanation.
 fn exploitation(context: &GatewayContext, subject: &Subject) -> Result<(Vec<String>, String), StoreError> {
     let Some(cve) = subject.cve().and_then(CveId::read) else { return Ok((Vec::new(), String::new())) };
     let catalogue = Exploited::new(context).catalogue()?;
@@ -151,7 +149,6 @@ fn judged(assessment: &Assessment, reported: &str) -> (ProfileVerdict, String) {
     (verdict, format!("{reported} It is not used for detection: {exclusion}."))
 }
 
-/// In how many objects it is, and from where, as a sentence.
 fn reported(coverage: ProfileCoverage, reporters: &[ReporterTally]) -> String {
     let countries = BTreeSet::from_iter(
         reporters.iter().filter_map(|reporter| reporter.imported_from.as_deref().or(reporter.country.as_deref())),

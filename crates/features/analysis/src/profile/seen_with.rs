@@ -1,4 +1,4 @@
-//! What a subject is seen with: the other values and topics of its objects.
+//! Counts the values and topics that occur in the same objects as a profile's subject.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,11 +15,11 @@ use cresset_protocol::object::view::VerifiedView;
 use super::subject::Subject;
 use crate::mention::Mention;
 
-/// Once objects with so many units have been read, further ones add nothing.
+/// Further objects are ignored once this many units have been read.
 const UNITS_MAX: usize = 5_000;
-/// An object with more values, or more topics, is a list or a catalogue: being in it together says nothing.
+/// An object with more values or topics than this is a bulk list, in which co-occurrence is meaningless.
 const PER_OBJECT_MAX: usize = 500;
-/// Values that are returned, and topics of each kind.
+/// Maximum number of values returned, and of topics per kind.
 const VALUES_MAX: usize = 20;
 const TOPICS_MAX: usize = 12;
 
@@ -28,13 +28,13 @@ pub(super) struct SeenWith {
     values: Tallies<Observable>,
     topics: Tallies<Topic>,
     units: usize,
-    /// The objects that were read.
+    /// The number of objects read.
     pub(super) objects: usize,
     /// The subject as its newest object spells it, if it is a topic.
     pub(super) spelling: Option<String>,
 }
 
-/// For each item its objects, and how many items the smallest of them has: that one says most about it.
+/// For each item: how many objects contain it, and the item count of the smallest such object. Smaller objects win ties.
 struct Tallies<T>(BTreeMap<T, (usize, usize)>);
 
 impl<T> Default for Tallies<T> {
@@ -65,7 +65,7 @@ impl SeenWith {
             return;
         }
         (self.units, self.objects) = (self.units + view.units().len(), self.objects + 1);
-        // `None` stands for the batch as a whole, whose tags hold for each of its events.
+        // In an IntelMQ batch, use only the matching events. `None` is the batch itself, whose tags apply to all events.
         let events = (view.share().media_type == INTELMQ_MEDIA_TYPE).then(|| {
             let matching = view.units().iter().filter(|unit| !matcher.values_in(schema, unit).is_empty());
             BTreeSet::from_iter(matching.map(|unit| event_in_batch(&unit).cloned()))
@@ -96,13 +96,11 @@ impl SeenWith {
         self.topics.add(named);
     }
 
-    /// The most frequent first, without benign ones.
     pub(super) fn values(&self, guard: &Guard) -> Vec<Mention> {
         let values = self.values.ranked().filter(|(value, _)| guard.check(value).is_none()).take(VALUES_MAX);
         values.map(|(value, objects)| Mention::new(value.kind(), value, objects)).collect()
     }
 
-    /// By kind, and the most frequent of each first.
     pub(super) fn topics(&self) -> Vec<Mention> {
         let ranked = Vec::from_iter(self.topics.ranked());
         let of_kind = |kind| ranked.iter().filter(move |(topic, _)| topic.kind == kind).take(TOPICS_MAX);

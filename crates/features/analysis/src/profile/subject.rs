@@ -1,4 +1,4 @@
-//! What a profile is about.
+//! The subject of a profile: a value, tag, topic or name.
 
 use cresset_hub::access::Term;
 use cresset_interop::observable::{Observable, Sought};
@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 
 use crate::error::QueryError;
 
-/// Longest value, tag or topic.
+/// Maximum length of a value, tag or topic.
 const TEXT_BYTES_MAX: usize = 8 << 10;
 
 /// What to look up: exactly one of `value`, `tag`, `topic` and `name`.
@@ -22,16 +22,16 @@ pub struct ProfileRequest {
     pub tag: Option<String>,
     /// `KIND:NAME`, such as `actor:APT28` or `technique:T1566`. Other kinds are `malware`, `campaign`, `vulnerability` and `product`.
     pub topic: Option<String>,
-    /// Words that follow each other in a title or text. Most reports name their campaign only there.
+    /// A phrase in a title or text. Most reports name their campaign only there.
     pub name: Option<String>,
-    /// Objects that are listed: 20 by default, and 200 at most. It does not change what the profile covers.
+    /// Number of objects to list: 20 by default, at most 200. Does not affect the profile's coverage.
     pub limit: Option<usize>,
 }
 
 #[derive(Clone, Debug)]
 pub(super) enum Subject {
     Value {
-        /// Canonical, unless it stands for several values.
+        /// The canonical form, unless the input matches several values.
         name: String,
         sought: Sought,
         itself: Observable,
@@ -62,7 +62,7 @@ impl Subject {
         }
     }
 
-    /// A CVE id and an ATT&CK id are topics, however they are asked for.
+    /// Parses a value. CVE and ATT&CK ids become topics even when submitted as values.
     fn of_value(text: &str) -> Self {
         let sought = Sought::read(text);
         let itself = Observable::read(text);
@@ -94,12 +94,11 @@ impl Subject {
         }
     }
 
-    /// Its CVE id, if it is a vulnerability.
     pub(super) fn cve(&self) -> Option<&str> {
         matches!(self, Self::Topic(topic) if topic.kind == TopicKind::Vulnerability).then(|| self.name())
     }
 
-    /// An object is about it if it has any of these.
+    /// Returns the index terms, any of which matches the subject.
     pub(super) fn terms(&self) -> Vec<Term> {
         let term = match self {
             Self::Value { sought, .. } => Term::Value(sought.clone()),
@@ -110,7 +109,6 @@ impl Subject {
         self.cve().map(|id| Term::Value(Sought::read(id))).into_iter().chain([term]).collect()
     }
 
-    /// Whether a value is the subject itself.
     pub(super) fn is(&self, value: &Observable) -> bool {
         let Self::Value { name, itself, .. } = self else { return false };
         value == itself || matches!(value, Observable::FileName(file) if file.eq_ignore_ascii_case(name))

@@ -1,11 +1,11 @@
-//! Where a page ends. A cursor says no more than the last hit does, so it needs no key and outlasts a restart.
+//! Pagination cursors. A cursor reveals no more than the last hit does, so it needs no encryption and survives a restart.
 
 use cresset_hub::access::Position;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 
 use crate::error::QueryError;
 
-/// The last hit of a page, and how the words were read.
+/// The position of a page's last hit, and whether words were matched as prefixes.
 #[derive(Clone, Copy)]
 pub(super) struct Cursor {
     pub(super) after: Position,

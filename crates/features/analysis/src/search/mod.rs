@@ -27,19 +27,19 @@ use crate::error::{AnalysisError, QueryError};
 use crate::export::{csv_row, narrowed};
 use crate::row::ObjectRow;
 
-/// Objects with similarly beginning words that are looked at to decide whether prefixes would find anything.
+/// Maximum number of candidate objects examined to decide whether a prefix search would match.
 const SIMILAR_MAX: usize = 200;
 
 /// A page of hits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SearchPage {
-    /// In the order that was asked for.
+    /// The hits, in the requested order.
     pub hits: Vec<Hit>,
     /// The `cursor` of the next page; `null` on the last.
     pub next: Option<String>,
-    /// The hits of all pages, if they were counted: when there is one page, or the order is by title.
+    /// The total number of hits. Known only if there is a single page or the sort is by title.
     pub total: Option<usize>,
-    /// Whether no object has the words whole, so that these have words that begin with them.
+    /// Whether the words were matched as prefixes, because no object contains them as whole words.
     pub as_prefixes: bool,
     /// Whether the hub is still indexing after an upgrade. The hits are complete, but searches are slow.
     pub indexing: bool,
@@ -57,7 +57,7 @@ pub struct Hit {
     pub snippet: Option<Snippet>,
 }
 
-/// Answers a search. The reader is one for the [`output`](crate::export::output) of the request. It blocks.
+/// Runs a search. Blocks. `reader` must be created with the request's [`output`](crate::export::output).
 pub fn search(
     context: &GatewayContext,
     reader: &Reader<'_>,
@@ -117,7 +117,6 @@ struct Search<'s, 'a> {
     limit: usize,
 }
 
-/// Hits in their order, and whether further ones follow.
 struct Hits {
     found: Vec<(Listed, Hit)>,
     more: bool,
@@ -152,7 +151,7 @@ impl Search<'_, '_> {
         })
     }
 
-    /// Titles are encrypted, so no index has their order: every page reads all hits.
+    /// Titles are encrypted and have no sorted index, so every page reads all hits.
     fn by_title(&self, timeline: &Timeline, after: Option<Position>) -> Result<(Hits, Option<usize>), AnalysisError> {
         let Hits { mut found, more } = self.hits(timeline, HITS_MAX)?;
         if more {
@@ -195,10 +194,10 @@ impl Search<'_, '_> {
         Ok(hits)
     }
 
-    /// Whether the plain words are the beginnings of some object's words.
+    /// Whether any object matches when the plain words are treated as prefixes.
     ///
-    /// The index knows only the first characters of a prefix, so a misspelled common word would have every object with the right one
-    /// opened. This asks for those characters alone, which makes each candidate a visible match that may count towards a limit.
+    /// The index stores only the first characters of a prefix, so a misspelled common word would open every object with the correct
+    /// spelling. Querying just those characters makes each candidate a visible match, which can safely count towards a limit.
     fn finds_prefixes(&self) -> Result<bool, AnalysisError> {
         if !self.conditions.iter().any(|condition| matches!(condition, Condition::Plain(_))) {
             return Ok(false);

@@ -1,4 +1,4 @@
-//! What is asked for, and how that becomes a timeline of the hub.
+//! The search request, and its translation into a `Timeline` query.
 
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -19,40 +19,40 @@ use crate::error::QueryError;
 use crate::export::Export;
 use crate::lookup::value_terms;
 
-/// Hits on a page, unless the request says otherwise.
+/// Default number of hits per page.
 pub const PAGE_HITS: usize = 50;
-/// Hits of one answer, which is also the size of an export and the most that are sorted by title.
+/// Maximum number of hits in a response, an export or a sort by title.
 pub const HITS_MAX: usize = 10_000;
 
 /// A search for objects. All its conditions must hold; without any it lists every object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SearchRequest {
-    /// Words, `"phrases"`, `prefixes*` and values such as addresses, all of which the object has. Case and accents do not matter.
+    /// Words, `"phrases"`, `prefixes*` and values such as addresses. All must match. Case and accents are ignored.
     pub text: String,
-    /// Values or tags, all of which the object has.
+    /// Values or tags. All must match.
     pub values: Vec<String>,
-    /// Topics such as `actor:APT28` or `technique:T1059.001`, all of which the object names.
+    /// Topics such as `actor:APT28` or `technique:T1059.001`. All must match.
     pub topics: Vec<String>,
-    /// Country codes, of which one is that of the hub that published the object.
+    /// Country codes of the publishing hub. Any may match.
     pub countries: Vec<String>,
-    /// Sectors such as `energy`, of which the object names one.
+    /// Sectors such as `energy`. Any may match.
     pub sectors: Vec<String>,
-    /// Formats such as `misp` or `csaf`, of which the object has one.
+    /// Formats such as `misp` or `csaf`. Any may match.
     pub formats: Vec<String>,
-    /// Labels such as `amber`, of which one is the strictest that is shown of the object.
+    /// Labels such as `amber`, compared with the object's strictest visible label. Any may match.
     pub tlp: Vec<String>,
-    /// Stored at or after this: a duration before now (`24h`, `7d`), a year, month or day, a time in ISO 8601, or POSIX seconds.
+    /// Earliest storage time: a duration before now (`24h`, `7d`), a year, month or day, an ISO 8601 time, or POSIX seconds.
     pub since: Option<String>,
-    /// Stored at or before this. A year, month or day counts in full, in UTC.
+    /// Latest storage time. A year, month or day is included in full, in UTC.
     pub until: Option<String>,
     /// The order of the hits.
     pub sort: Sort,
-    /// Hits on the page: by default 50, in an export 10,000, which is also the most.
+    /// Hits per page, at most 10,000. The default is 50, or 10,000 for an export.
     pub limit: Option<usize>,
-    /// The `next` of the page before, with the same conditions.
+    /// The `next` value of the previous page. The conditions must be the same.
     pub cursor: Option<String>,
-    /// Asks for a file.
+    /// Returns the result as a file in this format.
     pub export: Option<Export>,
 }
 
@@ -64,14 +64,14 @@ pub enum Sort {
     /// The most recently stored first.
     #[default]
     Newest,
-    /// The other way round.
+    /// The earliest stored first.
     Oldest,
     /// By title, without regard to case and accents.
     Title,
 }
 
 impl Sort {
-    /// Every order.
+    /// All sort orders.
     pub const ALL: [Self; 3] = [Self::Newest, Self::Oldest, Self::Title];
 
     /// Its name in requests.
@@ -94,7 +94,7 @@ impl FromStr for Sort {
 }
 
 impl SearchRequest {
-    /// Adds its other conditions to the terms of its `text`.
+    /// Builds the query from `terms`, which were parsed from `text`, and the request's other conditions.
     pub(super) fn timeline(&self, context: &GatewayContext, mut terms: Vec<Vec<Term>>) -> Result<Timeline, QueryError> {
         terms.extend(each("values", &self.values, |value| Ok(value_terms(value).1))?);
         terms.extend(each("topics", &self.topics, |text| topic(text).map(|topic| vec![Term::Topic(topic)]))?);
@@ -124,7 +124,6 @@ impl SearchRequest {
     }
 }
 
-/// Reads each entry of a list. `read` says what it expected instead.
 fn each<T>(
     field: &'static str,
     entries: &[String],

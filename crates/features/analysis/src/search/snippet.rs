@@ -1,4 +1,4 @@
-//! Where an object matched.
+//! Snippets that show where an object matched.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -13,32 +13,32 @@ use cresset_protocol::object::units::Units;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Characters before the match, of it, and after it.
+/// Maximum number of characters shown before, within and after the match.
 const BEFORE_CHARS: usize = 40;
 const MATCH_CHARS_MAX: usize = 200;
 const AFTER_CHARS: usize = 80;
 
-/// A match with the text around it, on one line. `before`, `text` and `after` follow each other.
+/// A match in context. Concatenating `before`, `text` and `after` gives one line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Snippet {
     /// `title`, `tag`, `name`, `description`, `value`, or the kind of a topic such as `actor`.
     pub field: String,
-    /// Begins with `…` if it is shortened.
+    /// The text before the match. Begins with `…` if truncated.
     pub before: String,
     /// What matched, as the object spells it.
     pub text: String,
-    /// Ends with `…` if it is shortened.
+    /// The text after the match. Ends with `…` if truncated.
     pub after: String,
 }
 
 impl Snippet {
-    /// Of the visible units of an object: the first passage with most of the words and topics, else the first value.
+    /// Builds a snippet from the visible passage that matches the most words and topics, or else from the first matching value.
     pub(super) fn of(schema: &dyn Schema, units: &Units, terms: &[Vec<Term>]) -> Option<Self> {
         let terms = Vec::from_iter(terms.iter().flatten());
         Self::of_passage(schema, units, &terms).or_else(|| Self::of_value(schema, units, &terms))
     }
 
-    /// Its parts together.
+    /// Returns the whole snippet as one line.
     pub fn line(&self) -> String {
         format!("{}{}{}", self.before, self.text, self.after)
     }
@@ -98,7 +98,7 @@ impl Snippet {
     }
 }
 
-/// Where a term stands in a text that has it. A topic that is spelled in another way is the whole text.
+/// Locates a matching term in `text`. Falls back to the whole text for a topic that is spelled differently.
 fn range_in(text: &str, term: &Term) -> Range<usize> {
     let found = match term {
         Term::Words(phrase) => phrase.find(text),
@@ -108,7 +108,7 @@ fn range_in(text: &str, term: &Term) -> Range<usize> {
     found.unwrap_or(0..text.len())
 }
 
-/// With one space for each run of white space and control characters.
+/// Collapses each run of whitespace and control characters into one space.
 fn on_one_line(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for character in text.chars() {

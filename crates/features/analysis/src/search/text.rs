@@ -1,4 +1,4 @@
-//! Reads what somebody types into a search box.
+//! Parses the text of a search.
 
 use cresset_hub::access::Term;
 use cresset_hub::catalog::PREFIX_CHARS_MIN;
@@ -8,20 +8,20 @@ use cresset_protocol::ids::ObjectUuid;
 
 use crate::error::QueryError;
 
-/// Words, phrases and values of a text, and entries of each list of a request.
+/// Maximum number of words, phrases and values in the search text, and of entries in each list field.
 pub const CONDITIONS_MAX: usize = 64;
-/// Bytes of a text.
+/// Maximum length of the search text.
 pub const TEXT_BYTES_MAX: usize = 8 << 10;
 
-/// Word processors replace the first by the others.
+/// Includes the typographic quotes that word processors insert.
 const QUOTES: [char; 4] = ['"', '“', '”', '„'];
 
-/// What stands between two spaces, or in quotes.
+/// One space-separated word or quoted phrase of the search text.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Condition {
-    /// Words without any mark. If nothing has them, the last one is tried as a prefix.
+    /// Words without quotes or `*`. If nothing matches, the last word is retried as a prefix.
     Plain(Phrase),
-    /// Terms of which an object has one.
+    /// Alternative terms, any of which may match.
     Fixed(Vec<Term>),
 }
 
@@ -36,7 +36,7 @@ impl Condition {
     }
 }
 
-/// The conditions of a text; none if it is blank.
+/// Parses the search text into conditions. Blank text has none.
 pub(super) fn read(text: &str) -> Result<Vec<Condition>, QueryError> {
     let text = &*cresset_interop::observable::join_defanged(text);
     let fault = |at: usize, reason: String| {
@@ -70,7 +70,7 @@ pub(super) fn read(text: &str) -> Result<Vec<Condition>, QueryError> {
     }
 }
 
-/// `None` for mere punctuation. A fault has its offset in bytes.
+/// Parses one condition, or returns `None` for bare punctuation. An error includes its byte offset.
 fn condition(written: &str) -> Result<Option<Condition>, (usize, String)> {
     let is_excluded = written.strip_prefix('-').is_some_and(|rest| rest.starts_with(char::is_alphabetic));
     if is_excluded || matches!(written, "OR" | "NOT") {
@@ -105,9 +105,9 @@ fn condition(written: &str) -> Result<Option<Condition>, (usize, String)> {
             }
         }
         _ if bare.ends_with('*') => vec![Term::Words(phrase.to_prefix(usize::MAX))],
-        // Texts that mention these are found by the value too, and as words they would be a few common numbers.
+        // Search by value only. That also finds mentions in text, and as words these would be just common numbers.
         Observable::Address(_) | Observable::Network(_) | Observable::Digest(_) => vec![value()],
-        // `Node.js` is a domain and a product.
+        // Search both ways: `Node.js`, for example, is both a domain and a product name.
         _ => vec![value(), Term::Words(phrase)],
     };
     Ok(Some(Condition::Fixed(terms)))

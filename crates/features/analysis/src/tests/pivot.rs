@@ -104,7 +104,7 @@ async fn a_long_list_is_looked_up_in_part_and_says_so() {
     assert_eq!((&answer["coverage"]["looked_up"], &answer["coverage"]["cut"]), (&json!(FEATURES_MAX), &json!(true)));
     assert_eq!(answer["related"][0]["shared_techniques"], 1);
     assert_eq!(related(&hub, &key, 2).await.json()["related"][0]["shared_values"], 1);
-    // Being in one list says nothing about two values.
+    // Values in a bulk list do not count as co-occurring.
     assert_eq!(profile(&hub, &key, json!({ "value": "h7.example" })).await["seen_with_values"], json!([]));
 }
 

@@ -9,7 +9,7 @@ use super::link::{Link, source, title};
 use crate::mention::Mention;
 use crate::related::RelatedObjects;
 
-/// Objects and shared features in the graph. The table has all.
+/// Maximum number of objects and shared features in the graph. The table lists all of them.
 const OBJECTS_MAX: usize = 6;
 const FEATURES_MAX: usize = 8;
 /// Height of a row, and the room for the headings above, in pixels.
@@ -22,16 +22,16 @@ const TITLE_CHARS: usize = 39;
 /// The object, what it shares, and the objects that share it, in three columns.
 pub(super) struct Graph {
     pub(super) height: usize,
-    /// The object's place.
+    /// The y coordinate of the subject object.
     pub(super) middle: usize,
     pub(super) features: Vec<Node>,
     pub(super) objects: Vec<Node>,
-    /// The places of a feature and an object, and the feature's class.
+    /// For each edge: the y coordinates of its feature and its object, and the feature's CSS class.
     pub(super) edges: Vec<(usize, usize, &'static str)>,
 }
 
 pub(super) struct Node {
-    /// Its centre.
+    /// The y coordinate of the node's centre.
     pub(super) y: usize,
     pub(super) class: &'static str,
     pub(super) label: String,
@@ -39,10 +39,10 @@ pub(super) struct Node {
     pub(super) url: String,
 }
 
-/// The objects by their arrival, with a row for each country.
+/// A chart of the objects by arrival time, with one row per country.
 pub(super) struct TimeLine {
     pub(super) height: usize,
-    /// Each with its place.
+    /// The y coordinate and label of each row.
     pub(super) rows: Vec<(usize, String)>,
     pub(super) marks: Vec<Mark>,
     pub(super) from: String,
@@ -60,14 +60,14 @@ impl Graph {
     pub(super) fn new(page: &Page, answer: &RelatedObjects) -> Self {
         let hits = answer.related.get(..OBJECTS_MAX).unwrap_or(&answer.related);
         let holders = |reason: &Mention| hits.iter().filter(|hit| hit.reasons.contains(reason)).count();
-        // Each object gets its best reason before any gets its second, so that none is left without a line.
+        // Pick every object's best reason before any second-best one, so that each object has an edge.
         let mut chosen: Vec<&Mention> = Vec::new();
         for reason in (0..FEATURES_MAX).flat_map(|rank| hits.iter().filter_map(move |hit| hit.reasons.get(rank))) {
             if chosen.len() < FEATURES_MAX && !chosen.contains(&reason) {
                 chosen.push(reason);
             }
         }
-        // Near their objects, so that few lines cross.
+        // Place features near their objects to reduce edge crossings.
         chosen
             .sort_by_key(|reason| (hits.iter().position(|hit| hit.reasons.contains(reason)), Reverse(holders(reason))));
         let rows = chosen.len().max(hits.len());

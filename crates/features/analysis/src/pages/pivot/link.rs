@@ -1,4 +1,4 @@
-//! Values, topics and objects as the pages of this module name them.
+//! Links and labels for values, topics and objects.
 
 use cresset_hub::text::mark_exercise;
 use cresset_interop::topic::TopicKind;
@@ -8,7 +8,6 @@ use cresset_ui::text::{self, defang, through};
 use crate::mention::Mention;
 use crate::row::ObjectRow;
 
-/// A link to the page of a value or topic.
 pub(super) struct Link {
     pub(super) url: String,
     /// Defanged if it is a value.
@@ -31,7 +30,6 @@ pub(super) fn title(object: &ObjectRow) -> String {
     mark_exercise(if object.title.is_empty() { "Untitled" } else { &object.title }, object.exercise)
 }
 
-/// Where an object is from.
 pub(super) fn source(object: &ObjectRow) -> String {
     through(object.imported_from.as_deref(), text::source(object.country.as_deref()))
 }

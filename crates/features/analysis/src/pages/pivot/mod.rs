@@ -1,4 +1,4 @@
-//! From one thing to the next: the page of a value, a tag or a topic, and the objects that are related to one.
+//! Pivoting: the profile page of a value, tag or topic, and the card of related objects.
 
 mod graph;
 mod link;

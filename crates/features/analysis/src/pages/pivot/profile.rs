@@ -17,7 +17,7 @@ use crate::pages::navigation::SEARCH;
 use crate::profile::{DayTally, OBJECTS_MAX, Profile, ProfileRequest, ProfileVerdict, profile};
 
 const DAY_S: u64 = 86_400;
-/// Columns of the time line, at least and at most.
+/// Minimum and maximum number of columns in the timeline chart.
 const COLUMNS_MIN: u64 = 14;
 const COLUMNS_MAX: u64 = 30;
 
@@ -25,10 +25,8 @@ const COLUMNS_MAX: u64 = 30;
 #[template(path = "pivot/profile.html")]
 struct ProfilePage {
     page: Page,
-    /// Its own path.
     path: String,
     profile: Profile,
-    /// Links under their headings.
     seen_with: Vec<(&'static str, Vec<Link>)>,
     chart: Columns,
     /// Whether the viewer has just reported a sighting.
@@ -38,7 +36,7 @@ struct ProfilePage {
 pub(super) async fn show(viewer: Viewer, Path(token): Path<String>, query: Fields) -> PageResult {
     let started = Instant::now();
     let profile = read(&viewer, &token, query.has("objects", "all").then_some(OBJECTS_MAX)).await?;
-    // The index also finds hidden objects, and ruling one out takes a moment.
+    // Pad the response time, which would otherwise reveal that hidden objects matched.
     pad_search(started).await;
     let is_value = !["tag", "name"].contains(&profile.kind.as_str()) && TopicKind::named(&profile.kind).is_none();
     let page = viewer.page(SEARCH, if is_value { defang(&profile.name) } else { profile.name.clone() });
@@ -122,7 +120,7 @@ fn seen_with(page: &Page, profile: &Profile) -> Vec<(&'static str, Vec<Link>)> {
     TopicKind::ALL.into_iter().map(of_kind).chain([values]).filter(|(_, links)| !links.is_empty()).collect()
 }
 
-/// From the first day until today, in periods of as many days as keep the columns few.
+/// Charts the objects from the first day until today, grouping days to stay within `COLUMNS_MAX` columns.
 fn chart(days: &[DayTally], now: u64) -> Columns {
     let today = days.last().map_or(now, |last| last.day.max(now)) / DAY_S;
     let span = today + 1 - days.first().map_or(today, |first| first.day / DAY_S);

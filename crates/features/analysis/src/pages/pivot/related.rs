@@ -10,7 +10,7 @@ use super::link::Link;
 use crate::pages::navigation::SEARCH;
 use crate::related::{RelatedObject, RelatedObjects, related_to};
 
-/// Reasons in a row of the table.
+/// Maximum number of reasons shown in a table row.
 const REASONS_MAX: usize = 4;
 
 /// A graph, a time line, and a table with the reasons. It is written into a template as `{{ related }}`.
@@ -26,7 +26,7 @@ pub struct Related {
 impl HtmlSafe for Related {}
 
 impl Related {
-    /// For an object that the viewer has opened. It blocks.
+    /// Builds the card for an object that the viewer has opened. Blocks.
     pub fn new(viewer: &Viewer, reader: &Reader<'_>, shown: &AuthorisedView) -> Result<Self, PageError> {
         let page = viewer.page(SEARCH, "");
         let answer = related_to(viewer.context(), reader, shown)?;

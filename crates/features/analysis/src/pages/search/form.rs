@@ -11,12 +11,11 @@ use tokio::time::Instant;
 use crate::error::{AnalysisError, QueryError};
 use crate::export::{Export, output};
 
-/// The kind of file that the pressed button asks for.
 pub(super) fn export(form: &Fields) -> Option<Export> {
     [("csv", Export::Csv), ("json", Export::Json)].into_iter().find(|it| form.has("export", it.0)).map(|it| it.1)
 }
 
-/// Asks a question as the viewer, with TLP:RED only if the form says so. A fault of the question is the inner error.
+/// Runs a query as the viewer, including TLP:RED only if the form requests it. An invalid query is the inner error.
 pub(super) async fn ask<T: Send + 'static>(
     viewer: &Viewer,
     form: &Fields,
@@ -37,7 +36,6 @@ pub(super) async fn ask<T: Send + 'static>(
     answer
 }
 
-/// Shows a fault of the question at a field of the form.
 pub(super) fn reject(form: &mut Fields, field: &str, fault: &QueryError) {
     let position = fault.position.map(|position| format!("at character {position}: ")).unwrap_or_default();
     form.reject(field, format!("{position}{}", fault.reason));

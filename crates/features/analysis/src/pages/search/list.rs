@@ -7,7 +7,6 @@ use super::form::{ask, export, file, reject};
 use crate::lookup::{LookupRequest, LookupRow, LookupTable, look_up};
 use crate::pages::navigation::SEARCH;
 
-/// Values on a page.
 const ROWS: usize = 50;
 
 #[derive(Template)]
@@ -19,14 +18,13 @@ struct ListPage {
     table: Option<Table>,
 }
 
-/// One page of the values that the filter selects.
 struct Table {
     rows: Vec<LookupRow>,
     /// `all`, `known` or `unknown`.
     filter: &'static str,
     known: usize,
     total: usize,
-    /// From 1.
+    /// The page number, starting at 1.
     number: usize,
     pages: usize,
     is_incomplete: bool,
@@ -59,7 +57,6 @@ impl Table {
         Self { rows, filter, known, total, number, pages, is_incomplete: incomplete }
     }
 
-    /// Each filter with its name and the number of its values.
     fn filters(&self) -> [(&'static str, &'static str, usize); 3] {
         [("all", "All", self.total), ("known", "Known", self.known), ("unknown", "Unknown", self.total - self.known)]
     }

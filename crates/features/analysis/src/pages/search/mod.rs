@@ -1,4 +1,4 @@
-//! Searching by words and checking a list of values. What is sought is posted, so that it stays out of URLs, histories and proxy logs.
+//! The text search and bulk look-up pages. Search terms are sent by POST to keep them out of URLs, histories and proxy logs.
 
 mod form;
 mod list;

@@ -1,4 +1,4 @@
-//! Objects by words and filters.
+//! The page that searches objects by words and filters.
 
 use std::ops::ControlFlow;
 
@@ -21,13 +21,12 @@ use crate::lookup::{LookupRequest, LookupRow, look_up};
 use crate::pages::navigation::SEARCH;
 use crate::search::{HITS_MAX, SearchPage, SearchRequest, search};
 
-/// Hits on a page.
 const ROWS: usize = 25;
-/// Objects with TLP:RED that the first page points to.
+/// Maximum number of TLP:RED objects linked from the start page.
 const CLOSED_ROWS: usize = 3;
 /// The fields that select and order objects. Paging and exports send them again.
 const CONDITIONS: [&str; 9] = ["text", "countries", "sectors", "formats", "tlp", "since", "until", "sort", "red"];
-/// The kinds of topic for which a text is offered as a name.
+/// The topic kinds for which the search text is tried as a topic name.
 const NAMED: [TopicKind; 4] = [TopicKind::Campaign, TopicKind::Actor, TopicKind::Malware, TopicKind::Technique];
 
 type Options = Vec<(String, String)>;
@@ -49,11 +48,11 @@ struct WordsPage {
 
 struct Answer {
     found: SearchPage,
-    /// What is known of the text, if it is one value.
+    /// The look-up result, if the search text is a single value.
     value: Option<LookupRow>,
-    /// The topics that the text names and that some object has.
+    /// The known topics whose name equals the search text.
     topics: Vec<Topic>,
-    /// The text, if some object has its words in that order.
+    /// The search text, if some object contains it as a phrase.
     name: Option<String>,
 }
 
@@ -93,7 +92,7 @@ pub(super) async fn find(viewer: Viewer, mut form: Fields) -> PageResult {
     render_with(page.form.status(), &page)
 }
 
-/// It opens nothing, so no read is logged.
+/// Lists the newest TLP:RED objects without opening them, so no read is logged.
 fn newest_red(reader: &Reader<'_>) -> Result<Vec<(String, UnixSeconds)>, StoreError> {
     let mut found = Vec::new();
     reader.timeline(&Timeline { tlps: vec![Tlp::Red], ..Timeline::default() }, CLOSED_ROWS, |listed, _| {
@@ -154,12 +153,11 @@ impl WordsPage {
         }
     }
 
-    /// The conditions that were given.
     fn conditions(&self) -> Vec<(&'static str, &str)> {
         CONDITIONS.into_iter().map(|name| (name, self.form.text(name))).filter(|(_, value)| !value.is_empty()).collect()
     }
 
-    /// Whether nothing has been asked yet.
+    /// Whether no search has been submitted yet.
     fn is_start(&self) -> bool {
         self.conditions().is_empty()
     }
