@@ -1,7 +1,7 @@
-//! Own content in a backup directory. Every call blocks.
+//! Backs up the content of attachments that were added at this hub. All functions block.
 //!
-//! All backups of a directory share one folder of files, which never change. A file is deleted there when its manifest is destroyed, so
-//! that an older backup, which may still hold the key, has nothing to decrypt.
+//! All backups in a directory share one subdirectory of immutable files. A file is deleted from it when its manifest is destroyed,
+//! because an older backup may still hold the key.
 
 use std::fs::{self, File};
 use std::io;
@@ -17,33 +17,32 @@ use parking_lot::Mutex;
 use crate::directory::{Kind, files};
 use crate::file;
 
-/// The folder in a backup directory.
 const FOLDER: &str = "attachments";
 /// Prefix of the cursors that name the backup directories.
 const DIRECTORIES: &str = Dataset::AttachmentBackups.declaration().key;
-/// Backups use the same temporary names. A copy onto the link that another one has just made would empty the original.
+/// Serialises backups, which share temporary names. Copying onto another backup's new hard link would truncate the original.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
-/// The content in a backup directory.
+/// Statistics of the attachment content in a backup directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Copied {
-    /// Its files.
+    /// The number of files.
     pub files: u64,
-    /// Their length.
+    /// The total size of the files.
     pub bytes: u64,
-    /// Bytes that this call has added.
+    /// The bytes added by this backup.
     pub new_bytes: u64,
 }
 
-/// Records a backup directory as one that destroyed content is deleted from. Call it before the store is backed up too, so that a hub
-/// which is restored from that backup knows the directory.
+/// Registers a backup directory, so that destroyed content is also deleted there. Call this before backing up the store, so that a
+/// hub restored from that backup knows the directory.
 pub fn remember(store: &Store, backups: &Path) -> Result<(), StoreError> {
     let name = format!("{DIRECTORIES}{}", backups.display());
     if store.cursors.cursor(&name)?.is_some() { Ok(()) } else { store.cursors.change_cursors([(name, Some(vec![1]))]) }
 }
 
-/// Adds the own content in `directory` to a backup directory, and deletes there what was destroyed. Call it after the store was backed up,
-/// so that no manifest in that backup lacks its content.
+/// Copies this hub's own content from `directory` to `backups`, and deletes destroyed content there. Call this after backing up the
+/// store, so that every manifest in that backup has its content.
 pub fn back_up(store: &Store, directory: &Path, backups: &Path) -> Result<Copied, StoreError> {
     let _turn = ONE_AT_A_TIME.lock();
     let folder = backups.join(FOLDER);
@@ -55,7 +54,7 @@ pub fn back_up(store: &Store, directory: &Path, backups: &Path) -> Result<Copied
     for id in &own {
         copied.new_bytes += copy(directory, &folder, id)?;
     }
-    // Afterwards, because a manifest may be destroyed while its file is copied.
+    // Delete after copying, because a manifest may be destroyed while its file is being copied.
     for id in own_files(&folder)? {
         let path = Kind::Own.path(&folder, &id);
         if standing(store, &id)? == Standing::Destroyed {
@@ -67,17 +66,17 @@ pub fn back_up(store: &Store, directory: &Path, backups: &Path) -> Result<Copied
     Ok(copied)
 }
 
-/// Puts the content in a backup directory back into `directory`. Files that are there already stay.
+/// Restores content from a backup directory into `directory`, keeping existing files.
 pub fn restore(backups: &Path, directory: &Path) -> Result<(), StoreError> {
     let folder = backups.join(FOLDER);
     own_files(&folder)?.iter().try_for_each(|id| copy(&folder, directory, id).map(drop))
 }
 
-/// Deletes destroyed content from the directories that this hub was backed up into. The next backup does it for one that is away.
+/// Deletes destroyed content from all registered backup directories. An unavailable one is cleaned by its next backup.
 pub(crate) fn erase(storage: &Storage, id: &ObjectUuid) -> Result<(), StoreError> {
     for directory in storage.key_values(Dataset::AttachmentBackups).names("")? {
         if let Err(error) = delete(&Path::new(&directory).join(FOLDER), id) {
-            tracing::warn!(directory, %error, "a destroyed attachment stays in a backup until the next one into that directory");
+            tracing::warn!(directory, %error, "cannot delete a destroyed attachment from a backup directory; the next backup there will delete it");
         }
     }
     Ok(())
@@ -96,7 +95,7 @@ fn copy(from: &Path, to: &Path, id: &ObjectUuid) -> Result<u64, StoreError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
         metadata => metadata.map_err(at(&source))?.len(),
     };
-    // A file that has become shorter must not replace a whole one.
+    // A truncated source must not replace a complete copy.
     if fs::metadata(&target).is_ok_and(|there| there.len() >= bytes) {
         return Ok(0);
     }
@@ -104,7 +103,7 @@ fn copy(from: &Path, to: &Path, id: &ObjectUuid) -> Result<u64, StoreError> {
     let write = || {
         file::create_directory(to)?;
         file::remove(&new)?;
-        // Another file system takes a copy.
+        // Hard links fail across file systems, so fall back to copying.
         if fs::hard_link(&source, &new).is_err() {
             fs::copy(&source, &new)?;
             File::open(&new)?.sync_all()?;
@@ -115,7 +114,7 @@ fn copy(from: &Path, to: &Path, id: &ObjectUuid) -> Result<u64, StoreError> {
     match write() {
         Ok(()) => Ok(bytes),
         Err(error) => {
-            // A part would only keep a full disk full.
+            // Remove the partial file, in case the disk is full.
             let _ = file::remove(&new);
             if source.exists() { Err(at(&target)(error)) } else { Ok(0) }
         }

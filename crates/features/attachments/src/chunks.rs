@@ -1,4 +1,4 @@
-//! How content is cut, encrypted and digested (`protocol-spec/20-attachments.md`, 20.2).
+//! Chunking, encryption and hashing of content (`protocol-spec/20-attachments.md`, 20.2).
 
 use std::io;
 use std::ops::Range;
@@ -9,7 +9,7 @@ use cresset_interop::attachment::{ATTACHMENT_BYTES_MAX, ContentKey};
 use cresset_protocol::domain::{ATTACHMENT, CHUNKS};
 use cresset_protocol::ids::ObjectUuid;
 
-/// Content in each chunk but the last.
+/// Plaintext bytes in each chunk except the last.
 pub(crate) const CHUNK_BYTES: u64 = 1 << 20;
 pub(crate) const NONCE_BYTES: usize = 12;
 const TAG_BYTES: usize = 16;
@@ -17,17 +17,17 @@ pub(crate) const DIGEST_BYTES: usize = 32;
 
 const OF_CHUNK: u8 = 0;
 const OF_ROOT: u8 = 1;
-/// In the place of the last-chunk flag, for a part of a chunk that never leaves this hub.
+/// Replaces the last-chunk flag in the AAD of a partial chunk. Partial chunks never leave this hub.
 const FRAGMENT: u8 = 2;
 
-/// The chunks of content of a given size.
+/// How content of a given size is divided into chunks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Layout {
     size: u64,
 }
 
 impl Layout {
-    /// `None` for a size that no attachment has.
+    /// Returns `None` if `size` is zero or above the limit.
     pub(crate) fn of(size: u64) -> Option<Self> {
         (1..=ATTACHMENT_BYTES_MAX).contains(&size).then_some(Self { size })
     }
@@ -40,12 +40,12 @@ impl Layout {
         self.size.div_ceil(CHUNK_BYTES) as u32
     }
 
-    /// Content in the first `count` chunks.
+    /// Plaintext bytes in the first `count` chunks.
     pub(crate) fn bytes_before(self, count: u32) -> u64 {
         self.size.min(u64::from(count) * CHUNK_BYTES)
     }
 
-    /// Content in one chunk.
+    /// Plaintext bytes in chunk `number`.
     pub(crate) fn plain_bytes(self, number: u32) -> usize {
         (self.bytes_before(number.saturating_add(1)) - self.bytes_before(number)) as usize
     }
@@ -60,36 +60,33 @@ impl Layout {
         self.bytes_before(count) + u64::from(count) * (NONCE_BYTES + TAG_BYTES) as u64
     }
 
-    /// Length of the digests of all chunks.
     pub(crate) fn digests_bytes(self) -> usize {
         self.count() as usize * DIGEST_BYTES
     }
 }
 
-/// The digest of an encrypted chunk.
 pub(crate) fn digest(number: u32, sealed: &[u8]) -> [u8; DIGEST_BYTES] {
     CHUNKS.digest(&[&[OF_CHUNK], &number.to_be_bytes(), sealed])
 }
 
-/// The root of the digests of all chunks.
 pub(crate) fn root(digests: &[u8]) -> [u8; 32] {
     CHUNKS.digest(&[&[OF_ROOT], digests])
 }
 
-/// Whether an encrypted chunk is the one that a list of digests names.
+/// Whether an encrypted chunk matches its entry in `digests`.
 pub(crate) fn is_listed(digests: &[u8], number: u32, sealed: &[u8]) -> bool {
     let start = number as usize * DIGEST_BYTES;
     digests.get(start..start + DIGEST_BYTES) == Some(digest(number, sealed).as_slice())
 }
 
-/// An empty buffer for [`Cipher::seal`]: it begins with room for the nonce, and takes a chunk and its tag without growing.
+/// Allocates a buffer for [`Cipher::seal`], with leading space for the nonce and capacity for a chunk and its tag.
 pub(crate) fn buffer() -> Vec<u8> {
     let mut buffer = Vec::with_capacity(NONCE_BYTES + CHUNK_BYTES as usize + TAG_BYTES);
     buffer.extend_from_slice(&[0; NONCE_BYTES]);
     buffer
 }
 
-/// What a ciphertext is bound to.
+/// The position of a ciphertext in the content, which is authenticated as AAD.
 #[derive(Clone, Copy)]
 pub(crate) enum Place {
     /// The chunk with this number.
@@ -107,7 +104,7 @@ pub(crate) struct Cipher {
 
 impl Cipher {
     pub(crate) fn new(key: &ContentKey, id: ObjectUuid, layout: Layout) -> io::Result<Self> {
-        let key = UnboundKey::new(&AES_256_GCM, &key.0).map_err(|_| io::Error::other("the key is unusable"))?;
+        let key = UnboundKey::new(&AES_256_GCM, &key.0).map_err(|_| io::Error::other("invalid content key"))?;
         Ok(Self { key: LessSafeKey::new(key), id, layout })
     }
 
@@ -117,7 +114,7 @@ impl Cipher {
     }
 
     pub(crate) fn seal_with(&self, nonce: [u8; NONCE_BYTES], place: Place, buffer: &mut Vec<u8>) -> io::Result<()> {
-        let failed = || io::Error::other("a chunk cannot be encrypted");
+        let failed = || io::Error::other("cannot encrypt a chunk");
         let (front, content) = buffer.split_first_chunk_mut::<NONCE_BYTES>().ok_or_else(failed)?;
         *front = nonce;
         let sealed = self.key.seal_in_place_separate_tag(Nonce::assume_unique_for_key(nonce), self.aad(place), content);
@@ -125,7 +122,7 @@ impl Cipher {
         Ok(())
     }
 
-    /// Decrypts, and says where in `sealed` the content now is; `None` if it is not authentic.
+    /// Decrypts in place and returns the plaintext's range in `sealed`, or `None` if authentication fails.
     pub(crate) fn open(&self, place: Place, sealed: &mut [u8]) -> Option<Range<usize>> {
         let (nonce, rest) = sealed.split_first_chunk_mut::<NONCE_BYTES>()?;
         let content = self.key.open_in_place(Nonce::assume_unique_for_key(*nonce), self.aad(place), rest).ok()?;

@@ -6,7 +6,7 @@ use cresset_interop::attachment::AttachmentKind;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
-/// At a lower rate, a receiver would take the pause before a chunk for a dead link.
+/// Lowest allowed rate limit. Below it, a receiver would mistake the delay before a chunk for a dead connection.
 const BYTES_PER_S_MIN: u64 = 256 << 10;
 const UNITS: [(&str, u32); 4] = [("KiB", 10), ("MiB", 20), ("GiB", 30), ("TiB", 40)];
 
@@ -16,13 +16,13 @@ const UNITS: [(&str, u32); 4] = [("KiB", 10), ("MiB", 20), ("GiB", 30), ("TiB", 
 pub struct AttachmentsConfig {
     /// Where content is kept; by default `attachments` in the data directory.
     pub directory: Option<PathBuf>,
-    /// Room for all content, own and fetched.
+    /// Maximum total size of uploaded and fetched content.
     #[serde(deserialize_with = "bytes")]
     pub bytes_max: u64,
-    /// What attachments leave free on their disk, so that they never stop the log.
+    /// Disk space that attachments must leave free, so that the log can always be written.
     #[serde(deserialize_with = "bytes")]
     pub free_bytes_min: u64,
-    /// What is served to all other hubs together in a second; no limit if absent.
+    /// Combined rate limit for serving other hubs, in bytes per second. Unlimited if absent.
     #[serde(deserialize_with = "rate")]
     pub bytes_per_s: Option<u64>,
     /// Kinds that are fetched as soon as their manifest arrives.
@@ -36,7 +36,7 @@ impl Default for AttachmentsConfig {
 }
 
 impl AttachmentsConfig {
-    /// The directory of a hub with this data directory.
+    /// Returns the content directory for a hub whose data directory is `data_dir`.
     pub fn directory_in(&self, data_dir: &Path) -> PathBuf {
         self.directory.clone().unwrap_or_else(|| data_dir.join("attachments"))
     }

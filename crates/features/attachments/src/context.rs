@@ -1,4 +1,4 @@
-//! What all parts of the service share.
+//! State shared by all parts of the attachment service.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub(crate) struct Context {
     pub(crate) withdrawals: Arc<Withdrawals>,
     pub(crate) network: NetworkHandle,
     pub(crate) directory: Arc<Directory>,
-    /// Bytes of chunks that went to other hubs and came from them, and chunks that did not match; since the start.
+    /// Counters since start-up: chunk bytes served, chunk bytes fetched, and chunks with a wrong digest.
     pub(crate) served_bytes: AtomicU64,
     pub(crate) fetched_bytes: AtomicU64,
     pub(crate) bad_chunks: AtomicU64,
@@ -59,7 +59,7 @@ impl Context {
         if self.storage.is_read_only() { Err(StoreError::from(PostgresError::ReadOnly).into()) } else { Ok(()) }
     }
 
-    /// The manifest of an attachment that is served.
+    /// Returns the manifest of an attachment, if the hub currently serves it.
     pub(crate) fn stored(&self, id: &ObjectUuid) -> Result<Option<Stored>, StoreError> {
         self.manifests.open(id)
     }
@@ -68,18 +68,15 @@ impl Context {
         Ok(self.withdrawals.legal_hold(id)?.is_some())
     }
 
-    /// Makes the file for an upload or a fetch.
     pub(crate) fn reserve(&self, id: ObjectUuid, kind: Kind, size: u64) -> Result<Item, ServiceError> {
         self.directory.reserve((id, kind), layout(size)?, &|copy| self.is_held(copy))
     }
 
-    /// Country and domain of a hub.
     pub(crate) fn name_of(&self, hub: &HubId) -> String {
         HubInfo::new(&self.log).name_of(hub).unwrap_or_else(|| hub.to_string())
     }
 }
 
-/// The layout for the size in a valid manifest.
 pub(crate) fn layout(size: u64) -> Result<Layout, ServiceError> {
-    Layout::of(size).ok_or_else(|| ServiceError::usage(format!("no attachment has {size} bytes")))
+    Layout::of(size).ok_or_else(|| ServiceError::usage(format!("invalid attachment size: {size} bytes")))
 }

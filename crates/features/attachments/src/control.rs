@@ -1,4 +1,4 @@
-//! The control routes behind `cresset attachment`. Content passes as a stream.
+//! The control routes behind `cresset attachment`. Content is streamed.
 
 use std::sync::Arc;
 
@@ -33,13 +33,13 @@ use crate::upload::{Finish, NewUpload, Upload, Uploader};
 #[derive(Clone, Debug, Args, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AttachmentQuery {
-    /// Only those about this object, such as an alert.
+    /// Only attachments about this object, such as an alert.
     #[arg(long, value_name = "UUID")]
     pub(crate) about: Option<String>,
-    /// Skip so many.
+    /// Number of attachments to skip.
     #[arg(long, value_name = "NUMBER")]
     pub(crate) offset: Option<usize>,
-    /// List at most so many [default: 100].
+    /// Maximum number of attachments to list [default: 100].
     #[arg(long, value_name = "NUMBER")]
     pub(crate) limit: Option<usize>,
 }
@@ -53,16 +53,14 @@ pub(crate) struct AttachmentList {
     pub(crate) next: Option<usize>,
 }
 
-/// How far an upload is.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct UploadAnswer {
-    /// Its UUID, which becomes that of the attachment.
+    /// The upload's UUID, which the attachment keeps.
     pub(crate) id: String,
-    /// Bytes of the file.
     pub(crate) size: u64,
-    /// Bytes that are durable.
+    /// The number of bytes stored durably.
     pub(crate) offset: u64,
-    /// When it is forgotten, in POSIX seconds.
+    /// When the upload expires, in POSIX seconds.
     pub(crate) expires: u64,
 }
 
@@ -76,7 +74,7 @@ impl From<Upload> for UploadAnswer {
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AppendQuery {
-    /// Where the body belongs in the file.
+    /// The position of the request body in the file.
     pub(crate) offset: u64,
 }
 
@@ -84,24 +82,22 @@ pub(crate) struct AppendQuery {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ApprovalQuery {
-    /// Of the file that the approver has seen.
+    /// The digest of the file that the approver reviewed.
     pub(crate) sha256: String,
     /// Recorded with the approver's user id.
     #[serde(default)]
     pub(crate) reason: String,
 }
 
-/// What `drop` did.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Dropped {
-    /// The attachment.
     pub(crate) id: String,
-    /// Whether this hub had any of its content.
+    /// Whether any content was deleted.
     pub(crate) dropped: bool,
 }
 
 const LISTED: usize = 100;
-/// The description of a file, with its geometry and its inputs.
+/// Maximum size of a `NewUpload` request, including its geometry and inputs.
 const NEW_UPLOAD_BYTES_MAX: usize = INPUT_LIST_BYTES_MAX + (1 << 20);
 const LISTS: &str = "`cresset attachment list` shows the attachments";
 
@@ -199,7 +195,7 @@ async fn plan(State(service): State<Service>, caller: Caller, Path(id): Path<Str
     Ok(Json(service.attachments.uploads().plan(Uploader::Operator(caller.uid), &id).await?))
 }
 
-/// The body is the plan.
+/// Approves the plan file in the request body.
 async fn approve(
     State(service): State<Service>,
     Extension(plans): Extension<Plans>,
@@ -215,7 +211,7 @@ async fn approve(
     Ok(Json(block_in_place(|| plans.approve_manifest(caller, reason, &file, &manifest))?))
 }
 
-/// The body is an approved plan, or empty.
+/// Finishes an upload. The request body is an approved plan file, or empty.
 async fn finish(
     State(service): State<Service>,
     caller: Caller,
@@ -235,7 +231,7 @@ async fn cancel(State(service): State<Service>, caller: Caller, Path(id): Path<S
 }
 
 impl Service {
-    /// As for alerts, the operator reads TLP:RED too, and the access log records it.
+    /// Runs `work` as the operator, who may read TLP:RED. Such reads are recorded in the access log.
     async fn read<T: Send + 'static>(
         self,
         work: impl FnOnce(&Attachments, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,

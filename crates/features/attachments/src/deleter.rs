@@ -1,7 +1,7 @@
 //! Deletes large files without stalling the disk.
 //!
-//! Freeing gigabytes at once keeps the log's syncs, and so every alert, waiting for up to seconds. A file therefore loses its name at
-//! once, and its blocks in small steps. If the hub ends in between, the file system frees the rest.
+//! Freeing gigabytes at once delays the log's syncs, and so every alert, by up to seconds. A file is therefore unlinked at once and
+//! then truncated in small steps. If the hub exits in between, the file system frees the rest.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -14,17 +14,17 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::file;
 
-/// What is freed at a time.
+/// Bytes freed per step.
 const STEP_BYTES: u64 = 4 << 20;
-/// Files that are kept open to be freed in steps. Further ones are freed at once.
+/// Maximum number of files queued for gradual truncation. Further files are freed at once.
 const FILES_MAX: usize = 64;
 
-/// Files without a name whose blocks are being freed, oldest first.
+/// The queue of unlinked files that are being truncated, oldest first.
 #[derive(Default)]
 pub(crate) struct Deleter(Arc<Mutex<VecDeque<File>>>);
 
 impl Deleter {
-    /// Deletes a file, and says whether there was one. It blocks.
+    /// Deletes a file, and returns whether it existed. Blocks.
     pub(crate) fn remove(&self, path: &Path) -> io::Result<bool> {
         let opened = File::options().write(true).open(path);
         let is_removed = file::remove(path)?;
@@ -34,7 +34,7 @@ impl Deleter {
         Ok(is_removed)
     }
 
-    /// Frees all that is left at once, and says whether there was anything. It blocks.
+    /// Frees all queued files at once, and returns whether there were any. Blocks.
     pub(crate) fn finish(&self) -> bool {
         self.0.lock().drain(..).count() > 0
     }
@@ -54,7 +54,7 @@ impl Deleter {
     }
 }
 
-/// A backup may have a hard link to the file, and whoever still reads it holds a shared lock.
+/// Whether a large file is safe to truncate: no backup has a hard link to it, and no reader holds a shared lock.
 fn may_shrink(file: &File) -> bool {
     file.metadata().is_ok_and(|it| it.nlink() == 0 && it.len() > STEP_BYTES) && file.try_lock().is_ok()
 }
@@ -73,7 +73,7 @@ fn shrink_all(mut files: MutexGuard<'_, VecDeque<File>>) {
 fn shrink(file: &File) -> io::Result<u64> {
     let left = file.metadata()?.len().saturating_sub(STEP_BYTES);
     file.set_len(left)?;
-    // A journal would gather the steps again.
+    // Sync each step, or the file system's journal would batch the steps together.
     file.sync_all()?;
     Ok(left)
 }

@@ -1,4 +1,4 @@
-//! The directory of attachments, and the room in it. The files are the only record: each is named after its UUID and its state.
+//! The attachment directory and its disk quota. The files are the only record: each name consists of a UUID and a state.
 //!
 //! Every call blocks.
 
@@ -23,7 +23,7 @@ use crate::file::{self, ContentFile};
 /// Extension of the file with the incomplete last chunk of an upload.
 const TAIL: &str = "tail";
 
-/// The state of a file. Of two files with one UUID, the later state counts.
+/// The state of a file. If two files have the same UUID, the later variant wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     /// Being fetched.
@@ -52,7 +52,6 @@ impl Kind {
         matches!(self, Self::Copy | Self::Own)
     }
 
-    /// The file of an attachment in this state.
     pub(crate) fn path(self, directory: &Path, id: &ObjectUuid) -> PathBuf {
         directory.join(format!("{}.{}", id.hyphenated(), self.extension()))
     }
@@ -77,14 +76,14 @@ pub(crate) fn files(directory: &Path) -> io::Result<Vec<(ObjectUuid, Kind)>> {
     Ok(files)
 }
 
-/// One file, with the room that it has or will have.
+/// One file in the directory, with its reserved space.
 #[derive(Clone)]
 pub(crate) struct Item {
     pub(crate) id: ObjectUuid,
     pub(crate) kind: Kind,
     /// Length of the complete file.
     pub(crate) room: u64,
-    /// Content that is stored. It also tells this file from a later one with the same name.
+    /// Plaintext bytes stored so far. The `Arc`'s identity distinguishes this file from a later one with the same name.
     stored: Arc<AtomicU64>,
     used: SystemTime,
 }
@@ -102,7 +101,7 @@ impl Item {
         Arc::ptr_eq(&self.stored, &other.stored)
     }
 
-    /// A damaged file counts with its length.
+    /// Reads a file's header. If that is damaged, the file's actual length counts against the quota.
     fn load(directory: &Path, id: ObjectUuid, kind: Kind) -> io::Result<Self> {
         let path = kind.path(directory, &id);
         let metadata = fs::metadata(&path)?;
@@ -117,20 +116,20 @@ impl Item {
 
 type Index = BTreeMap<ObjectUuid, Item>;
 
-/// Says whether a legal hold keeps an attachment.
+/// A callback that returns whether an attachment is under a legal hold.
 pub(crate) type IsHeld<'a> = &'a dyn Fn(&ObjectUuid) -> Result<bool, ServiceError>;
 
-/// The directory. Only the hub's writer uses it.
+/// The attachment directory. Only the hub's writer process uses it.
 pub(crate) struct Directory {
     pub(crate) path: PathBuf,
     bytes_max: u64,
     free_bytes_min: u64,
     /// Loaded on first use.
     index: Mutex<Option<Index>>,
-    /// What [`Self::room`] said last.
+    /// The last result of [`Self::room`].
     room: Mutex<(u64, u64)>,
     deleter: Deleter,
-    /// Copies that were deleted to make room, since the start.
+    /// The number of copies evicted since start-up.
     pub(crate) evicted: AtomicU64,
 }
 
@@ -145,13 +144,12 @@ impl Directory {
         Kind::Upload.path(&self.path, id).with_extension(TAIL)
     }
 
-    /// An error of the disk, for people.
     pub(crate) fn error(&self, error: io::Error) -> ServiceError {
         let message = format!("cannot use the attachments in {}: {error}", self.path.display());
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ServiceError::of(
                 ErrorKind::DiskFull,
-                &Problem::hinted(message, "make room there; what is stored stays"),
+                &Problem::hinted(message, "free up disk space; content that is already stored is kept"),
             ),
             _ => ServiceError::internal(message).hint("check `directory` in `[attachments]`, and its disk"),
         }
@@ -161,7 +159,7 @@ impl Directory {
         self.with_index(|index| Ok(index.values().cloned().collect()))
     }
 
-    /// The room of own and of fetched content. It never waits for the disk: while that is busy, it repeats its last answer.
+    /// Returns the space reserved for uploaded and for fetched content. If the index is locked, returns the previous result.
     pub(crate) fn room(&self) -> (u64, u64) {
         let mut room = self.room.lock();
         if let Some(index) = self.index.try_lock() {
@@ -174,7 +172,7 @@ impl Directory {
         *room
     }
 
-    /// The file of an attachment. It notices one that an operator has deleted, or put back from a backup.
+    /// Finds an attachment's file. Detects files that an operator has deleted or restored from a backup.
     pub(crate) fn find(&self, id: &ObjectUuid) -> Result<Option<Item>, ServiceError> {
         self.with_index(|index| {
             let exists = |kind: Kind| kind.path(&self.path, id).try_exists().map_err(|error| self.error(error));
@@ -199,7 +197,7 @@ impl Directory {
         ContentFile::open(&kind.path(&self.path, &item.id), !kind.is_complete())
     }
 
-    /// Makes the file for an upload or a fetch, and evicts the least recently used copies if that gives it room.
+    /// Creates the file for an upload or fetch, evicting the least recently used copies if that frees enough space.
     pub(crate) fn reserve(
         &self,
         (id, kind): (ObjectUuid, Kind),
@@ -222,7 +220,7 @@ impl Directory {
             self.evict(index, &copies)?;
             let path = kind.path(&self.path, &id);
             if let Err(error) = ContentFile::create(&path, layout) {
-                // What is left of it would be in the way of the next attempt.
+                // A leftover file would block the next attempt.
                 let _ = file::remove(&path);
                 return Err(self.error(error));
             }
@@ -232,7 +230,7 @@ impl Directory {
         })
     }
 
-    /// Evicts copies while others have taken the space that should stay free.
+    /// Evicts copies if other disk usage has pushed free space below `free_bytes_min`.
     pub(crate) fn relieve(&self, is_held: IsHeld<'_>) -> Result<(), ServiceError> {
         self.with_index(|index| {
             if index.is_empty() {
@@ -243,7 +241,7 @@ impl Directory {
         })
     }
 
-    /// Fails if the disk has less free space than attachments leave to the log.
+    /// Fails if the disk has less than `free_bytes_min` free.
     pub(crate) fn check_margin(&self) -> io::Result<()> {
         if self.shortfall(0)? == 0 {
             return Ok(());
@@ -252,7 +250,7 @@ impl Directory {
         Err(io::Error::new(io::ErrorKind::StorageFull, message))
     }
 
-    /// Makes a synced upload own content, or a synced fetch a copy.
+    /// Marks a synced file as complete: `Upload` becomes `Own`, and `Partial` becomes `Copy`.
     pub(crate) fn complete(&self, item: &Item) -> Result<(), ServiceError> {
         self.with_index(|index| {
             let current = index.get_mut(&item.id).filter(|current| current.is(item));
@@ -270,18 +268,18 @@ impl Directory {
         let mut index = self.index.lock();
         if let Some(item) = index.as_mut().and_then(|index| index.get_mut(id)).filter(|item| item.kind == Kind::Copy) {
             item.used = SystemTime::now();
-            // It only decides the order of eviction after a restart.
+            // Best effort: the modification time only determines the eviction order after a restart.
             let _ = File::open(item.kind.path(&self.path, id)).and_then(|file| file.set_modified(item.used));
         }
     }
 
-    /// Deletes the files of an attachment, and says whether there were any.
+    /// Deletes the files of an attachment, and returns whether there were any.
     pub(crate) fn remove(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
         self.with_index(|index| self.remove_from(index, id))
     }
 
     fn remove_from(&self, index: &mut Index, id: &ObjectUuid) -> Result<bool, ServiceError> {
-        // The tail goes first, because nothing would find it alone.
+        // Delete the tail file first, because an orphaned one would never be cleaned up.
         let paths = std::iter::once(self.tail_path(id)).chain(Kind::ALL.map(|kind| kind.path(&self.path, id)));
         let mut is_removed = false;
         for path in paths {
@@ -303,13 +301,13 @@ impl Directory {
         Ok(())
     }
 
-    /// What the disk lacks to take more bytes and keep its margin.
+    /// Returns how many bytes must be freed to write `bytes` more and still keep `free_bytes_min` free.
     fn shortfall(&self, bytes: u64) -> io::Result<u64> {
         loop {
             let disk = rustix::fs::statvfs(&self.path)?;
             let free = disk.f_bavail.saturating_mul(disk.f_frsize);
             let lacking = bytes.saturating_add(self.free_bytes_min).saturating_sub(free);
-            // Deleted files that still take room must not cause an eviction or a refusal.
+            // Finish pending deletions first, so that their space does not cause an eviction or an error.
             if lacking == 0 || !self.deleter.finish() {
                 return Ok(lacking);
             }
@@ -341,7 +339,7 @@ impl Directory {
     }
 }
 
-/// The copies to evict for this many bytes, or all that may be; and the bytes that they free.
+/// Selects the least recently used copies to free `bytes`, skipping legal holds. Returns them and their total size.
 fn least_used(index: &Index, bytes: u64, is_held: IsHeld<'_>) -> Result<(Vec<ObjectUuid>, u64), ServiceError> {
     let mut copies = Vec::from_iter(index.values().filter(|item| bytes > 0 && item.kind == Kind::Copy));
     copies.sort_by_key(|item| item.used);

@@ -14,12 +14,12 @@ use crate::context::{Context, layout};
 use crate::directory::{Item, Kind};
 use crate::file::{ContentFile, is_damage};
 
-/// Chunks in memory for one download.
+/// Chunks buffered per download.
 const READ_AHEAD: usize = 3;
 
-/// The content of an attachment that is here, opened for one reader.
+/// The locally stored content of an attachment, opened for one reader.
 pub struct Content {
-    /// What the reader sees of its manifest.
+    /// The manifest, as far as the reader may see it.
     pub manifest: Manifest,
     context: Arc<Context>,
     kind: Kind,
@@ -46,9 +46,9 @@ impl Content {
         Ok(Self { manifest, context, kind: item.kind, file, cipher })
     }
 
-    /// The plaintext of a range of bytes, as far as that lies within the content. Each piece is authenticated before it is yielded.
+    /// Streams the plaintext of `range`, clamped to the content's size. Each piece is authenticated before it is yielded.
     ///
-    /// It fails at a damaged chunk, and as soon as the attachment is withdrawn. Stop at the first error.
+    /// The stream fails at a damaged chunk, and as soon as the attachment is withdrawn. Stop reading at the first error.
     pub fn read(self, range: Range<u64>) -> BoxStream<'static, Result<Bytes, ServiceError>> {
         let start = range.start;
         let end = range.end.min(self.manifest.size);
@@ -80,7 +80,7 @@ impl Content {
         }
     }
 
-    /// Tells a chunk that its origin encrypted wrongly from one that this disk has damaged.
+    /// Builds the error for a chunk that fails to decrypt, distinguishing bad encryption at the origin from local disk damage.
     fn fault(&self, number: u32) -> ServiceError {
         let stored = self.file.digests().and_then(|digests| Ok((digests, self.file.chunk(number)?)));
         let is_as_published = stored.is_ok_and(|(digests, chunk)| {
@@ -96,13 +96,13 @@ impl Content {
     }
 }
 
-/// A damaged copy is deleted, so that it can be fetched again, unless a legal hold keeps it.
+/// Builds the error for a damaged file. A copy is also deleted, so that it can be fetched again, unless it is under legal hold.
 fn damaged(context: &Context, manifest: &Manifest, kind: Kind, part: &str) -> ServiceError {
     let is_free = kind == Kind::Copy && context.is_held(&manifest.id) == Ok(false);
     let hint = if is_free && context.directory.remove(&manifest.id).is_ok() {
-        "the copy was deleted; ask for it again"
+        "the damaged copy was deleted; fetch it again"
     } else {
-        "check the disk; a backup has the files of own attachments in attachments/"
+        "check the disk; backups keep this hub's own attachments in attachments/"
     };
     ServiceError::integrity(format!("the file of attachment {} is damaged in {part}", manifest.id.hyphenated()))
         .hint(hint)

@@ -21,18 +21,15 @@ const HEADER_BYTES: u64 = 24;
 /// Direct I/O needs its buffer, offset and length aligned to this.
 const BLOCK_BYTES: usize = 4_096;
 
-/// An open file.
 pub(crate) struct ContentFile {
     file: File,
     pub(crate) layout: Layout,
 }
 
-/// Length of a file with this many chunks.
 pub(crate) fn length(layout: Layout, chunks: u32) -> u64 {
     HEADER_BYTES + layout.digests_bytes() as u64 + layout.sealed_before(chunks)
 }
 
-/// Makes a directory that only the hub's user can enter, unless it exists.
 pub(crate) fn create_directory(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
@@ -41,13 +38,13 @@ pub(crate) fn create_directory(path: &Path) -> io::Result<()> {
     sync_parent(path)
 }
 
-/// Makes it durable that a file was made, renamed or deleted.
+/// Syncs the parent directory, which makes the creation, renaming or deletion of `path` durable.
 pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
 }
 
-/// Deletes a file, and says whether there was one.
+/// Deletes a file, and returns whether it existed.
 pub(crate) fn remove(path: &Path) -> io::Result<bool> {
     match std::fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
@@ -55,13 +52,13 @@ pub(crate) fn remove(path: &Path) -> io::Result<bool> {
     }
 }
 
-/// Whether an error means that a file is not as it was written.
+/// Whether an error indicates a corrupt or truncated file.
 pub(crate) fn is_damage(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
 }
 
 impl ContentFile {
-    /// Makes a durable file without chunks.
+    /// Creates and syncs a file with no chunks.
     pub(crate) fn create(path: &Path, layout: Layout) -> io::Result<()> {
         let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
         file.write_all_at(&[MAGIC, layout.size().to_be_bytes(), [0; 8]].concat(), 0)?;
@@ -72,7 +69,7 @@ impl ContentFile {
 
     pub(crate) fn open(path: &Path, is_writable: bool) -> io::Result<Self> {
         let file = File::options().read(true).write(is_writable).open(path)?;
-        // The lock keeps the file whole if it is deleted. Where there are no locks, no file is cut short.
+        // The shared lock stops the deleter from truncating the file. Without lock support, the deleter truncates nothing.
         if matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)) {
             return Err(io::ErrorKind::NotFound.into());
         }
@@ -82,7 +79,7 @@ impl ContentFile {
         Ok(Self { file, layout: Layout::of(size).filter(|_| magic == MAGIC).ok_or_else(damaged)? })
     }
 
-    /// Chunks that were synced. More may follow.
+    /// Returns the number of chunks known to be synced. The file may contain more.
     pub(crate) fn synced(&self) -> io::Result<u32> {
         Ok(u64::from_be_bytes(word(&self.file, SYNCED_AT)?).min(self.layout.count().into()) as u32)
     }
@@ -93,19 +90,17 @@ impl ContentFile {
         self.file.write_all_at(&u64::from(chunks).to_be_bytes(), SYNCED_AT)
     }
 
-    /// Drops synced chunks from the page cache. Gigabytes would push the database out of it, and pages that are used again cost less
-    /// than new ones.
+    /// Drops synced chunks from the page cache, where they would displace the database. Reused pages are also cheaper.
     pub(crate) fn uncache(&self, chunks: Range<u32>) {
-        // The kernel keeps a page of up to 2 MiB that the range covers in part, so it reaches back into the chunks before.
+        // Start two chunks early, because the kernel keeps any page (up to 2 MiB) that the range only partly covers.
         let start = length(self.layout, chunks.start.saturating_sub(2));
         let end = length(self.layout, chunks.end);
         if let Some(bytes) = NonZeroU64::new(end.saturating_sub(start)) {
-            // It is only advice.
             let _ = fadvise(&self.file, start, Some(bytes), Advice::DontNeed);
         }
     }
 
-    /// Durably drops all but the first chunks.
+    /// Durably truncates the file to `chunks` chunks.
     pub(crate) fn truncate(&self, chunks: u32) -> io::Result<()> {
         if self.synced()? > chunks {
             self.file.write_all_at(&u64::from(chunks).to_be_bytes(), SYNCED_AT)?;
@@ -115,8 +110,8 @@ impl ContentFile {
         self.sync(chunks)
     }
 
-    /// The number of chunks after an interruption: those that were synced, and those behind them that `keep` finds intact. The rest is
-    /// dropped.
+    /// Recovers after an interruption. Keeps the synced chunks and any following ones that `keep` accepts, truncates the rest, and
+    /// returns the number kept.
     pub(crate) fn recover(&self, mut keep: impl FnMut(u32, Vec<u8>) -> io::Result<bool>) -> io::Result<u32> {
         let mut chunks = self.synced()?;
         let bytes = self.file.metadata()?.len();
@@ -124,7 +119,7 @@ impl ContentFile {
             return Ok(chunks);
         }
         if bytes < length(self.layout, chunks) {
-            // Somebody has cut the file short.
+            // The file was truncated externally, so verify all chunks again.
             chunks = 0;
         }
         while chunks < self.layout.count()
@@ -137,12 +132,11 @@ impl ContentFile {
         Ok(chunks)
     }
 
-    /// An encrypted chunk.
     pub(crate) fn chunk(&self, number: u32) -> io::Result<Vec<u8>> {
         self.read(length(self.layout, number), self.layout.sealed_bytes(number))
     }
 
-    /// The same past the page cache, where the file system allows it. That saves a copy, and leaves the cache to the database.
+    /// Reads an encrypted chunk with direct I/O if possible, which saves a copy and leaves the page cache to the database.
     pub(crate) fn into_uncached_chunk(self, number: u32) -> io::Result<Bytes> {
         let at = length(self.layout, number);
         let bytes = self.layout.sealed_bytes(number);
@@ -157,12 +151,11 @@ impl ContentFile {
         self.file.write_all_at(sealed, length(self.layout, number))
     }
 
-    /// The digests of all chunks.
     pub(crate) fn digests(&self) -> io::Result<Vec<u8>> {
         self.read(HEADER_BYTES, self.layout.digests_bytes())
     }
 
-    /// Writes the digests from that of one chunk on.
+    /// Writes consecutive digests, starting at chunk `first`.
     pub(crate) fn write_digests(&self, first: u32, digests: &[u8]) -> io::Result<()> {
         self.file.write_all_at(digests, HEADER_BYTES + u64::from(first) * DIGEST_BYTES as u64)
     }

@@ -1,7 +1,7 @@
-//! Large files beside the envelopes: encrypted, fetched on demand and erasable (`protocol-spec/20-attachments.md`).
+//! Large files that travel outside envelopes: encrypted, fetched on demand and erasable (`protocol-spec/20-attachments.md`).
 //!
-//! [`Attachments`] is the service: it lists, fetches, reads and drops content, and takes new content through [`Uploads`]. Its
-//! background work serves other hubs and deletes what was destroyed.
+//! [`Attachments`] lists, fetches, reads and drops content, and accepts new content through [`Uploads`]. Its background tasks serve
+//! other hubs and delete the content of destroyed attachments.
 //!
 //! Each attachment is one file of ciphertext. Its key is only in the manifest, or in the encrypted entry of an unfinished upload.
 //!

@@ -1,4 +1,4 @@
-//! Attachments: their list, one with its progress, and its content as a download. Content is never shown, and TLP:RED is left out.
+//! Console pages to list, inspect and download attachments. Content is never rendered, and TLP:RED is excluded.
 
 use std::sync::Arc;
 
@@ -31,7 +31,6 @@ struct ListPage {
     page: Page,
     rows: Vec<Row>,
     is_filtered: bool,
-    /// The next page.
     older: Option<String>,
 }
 
@@ -82,7 +81,7 @@ async fn show(service: Service, viewer: Viewer, Path(id): Path<String>) -> PageR
     render(&DetailPage { page: viewer.page(ATTACHMENTS, row.title()), map: row.map(), row })
 }
 
-/// It is part of reading, so analysts may do it too.
+/// Starts a fetch. Fetching counts as reading, so analysts may do it too.
 async fn fetch(service: Service, viewer: Viewer, Path(id): Path<String>, _: Form) -> PageResult {
     let id = object_id(&id)?;
     read(service, &viewer, move |attachments, reader| attachments.fetch(reader, &id)).await?;
@@ -144,7 +143,6 @@ impl Row {
         country.map_or_else(|| "Not named".to_owned(), text::country)
     }
 
-    /// Its tone and its name.
     fn state(&self) -> (&'static str, &'static str) {
         match self.summary.state {
             ContentState::Here => ("ok", "At this hub"),

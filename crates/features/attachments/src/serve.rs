@@ -1,4 +1,4 @@
-//! Serves own content to the hubs that were given its key (`protocol-spec/20-attachments.md`, 20.3).
+//! Serves this hub's attachments to the hubs that received their keys (`protocol-spec/20-attachments.md`, 20.3).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,20 +21,20 @@ use crate::context::Context;
 use crate::directory::Kind;
 use crate::file::ContentFile;
 
-/// Names the Fetch records among those that are logged once.
+/// The `log_once` topic that deduplicates Fetch records.
 const FETCH_TOPIC: &str = "attachment-fetch";
-/// Hubs and attachments that are remembered as logged.
+/// Maximum size of the cache of logged fetches.
 const LOGGED_MAX: usize = 4_096;
 /// The longest wait for the rate limit. A receiver gives up after 30 s of silence.
 const WAIT_MAX: Duration = Duration::from_secs(20);
-/// What may be sent at once after a pause, so that coarse timers do not lower the rate.
+/// Burst allowance after an idle period, so that coarse timers do not lower the rate.
 const BURST: Duration = Duration::from_millis(50);
 
 pub(crate) struct Server {
     context: Arc<Context>,
-    /// Hubs that were given the key of an attachment, and have their Fetch record.
+    /// Cache of the (attachment, hub) pairs where the hub holds the key and its Fetch record is already logged.
     logged: Mutex<BTreeSet<(ObjectUuid, HubId)>>,
-    /// When the rate limit lets the next piece go.
+    /// The time at which the rate limit allows the next piece.
     next_turn: Mutex<Instant>,
 }
 
@@ -43,10 +43,10 @@ impl Server {
         Self { context, logged: Mutex::default(), next_turn: Mutex::new(Instant::now()) }
     }
 
-    /// Decides anew for every piece, so that a withdrawal, a suspension or a stop ends a transfer at once.
+    /// Called for every piece, so that a withdrawal, suspension or emergency stop ends a transfer at once.
     fn authorise(&self, hub: HubId, id: ObjectUuid) -> Result<(), Refusal> {
         let Context { log, publisher, .. } = &*self.context;
-        // A restored disk may hold what was withdrawn since, and lack what was published.
+        // Wait for the start-up check: a restored disk may contain withdrawn content and lack newer content.
         if !log.writer.status().gate_open {
             return Err(Refusal::Busy);
         }
@@ -69,7 +69,7 @@ impl Server {
             return Ok(());
         }
         let share = FetchShare { kind: KindTag, suite: Suite::Hybrid2026, object, hub };
-        // An auditor takes a record behind the withdrawal for a violation.
+        // Exclude concurrent withdrawals, because an audit treats a Fetch record after the withdrawal as a violation.
         self.context.withdrawals.between_orders(|| {
             self.authorise(hub, object)?;
             self.context.log.log_once(FETCH_TOPIC, [share.to_bytes()]).map_err(|_| Refusal::Busy)
@@ -96,7 +96,7 @@ impl Server {
         Ok(bytes)
     }
 
-    /// How long a piece waits for the rate limit.
+    /// Reserves `bytes` under the rate limit, and returns how long to wait before sending.
     fn take_turn(&self, bytes: usize) -> Result<Duration, Refusal> {
         let Some(rate) = self.context.config.bytes_per_s else { return Ok(Duration::ZERO) };
         let mut next = self.next_turn.lock();
@@ -137,7 +137,7 @@ impl AttachmentSource for Server {
     }
 }
 
-/// Receivers ask again every few seconds, so this is no warning: status and `doctor` report missing content.
+/// Logs at debug level, because receivers retry every few seconds. Status and `doctor` report missing content.
 fn failed(error: impl std::fmt::Display) -> Refusal {
     tracing::debug!(%error, "an attachment cannot be served");
     Refusal::Failed

@@ -26,7 +26,7 @@ use crate::status::{Attachment, Availability, Damage, Figures, Selection};
 use crate::upkeep::Upkeep;
 use crate::upload::Uploads;
 
-/// The attachments of a hub. A process must have only one, and [run](HubFeature::run) it: that fetches, serves and erases.
+/// The attachment service. A process must have only one, and must [run](HubFeature::run) it to fetch, serve and erase content.
 ///
 /// Every method blocks. An attachment that is absent, withdrawn or hidden from the reader is
 /// [not found](cresset_hub::error::ErrorKind::NotFound). In a gateway process, calls fail as
@@ -39,7 +39,7 @@ pub struct Attachments {
 }
 
 impl Attachments {
-    /// The service of a running hub. It does not touch the disk yet.
+    /// Creates the service for a running hub, without touching the disk.
     pub fn new(hub: &Services, config: &AttachmentsConfig, data_dir: &Path) -> Self {
         let context = Arc::new(Context::new(hub, config, data_dir));
         let fetches = Arc::new(Fetches::new(context.clone()));
@@ -49,7 +49,7 @@ impl Attachments {
         Self { context, fetches, uploads, upkeep: Arc::new(upkeep) }
     }
 
-    /// Adds content.
+    /// Returns the upload service.
     pub fn uploads(&self) -> &Arc<Uploads> {
         &self.uploads
     }
@@ -67,7 +67,7 @@ impl Attachments {
         let query = Query { terms, ..Query::default() };
         let mut handles = Vec::new();
         for listed in reader.list(&query) {
-            // An attachment has its own UUID as an element, too.
+            // Skip the `about` object itself, which matches because an attachment is also indexed under its own UUID.
             handles.extend(Some(listed?.handle).filter(|handle| Some(handle.object.uuid) != selection.about));
         }
         handles.sort_by_key(|handle| Reverse((handle.stored, handle.object.uuid)));
@@ -86,9 +86,9 @@ impl Attachments {
         self.describe(&handle, shown)
     }
 
-    /// Starts to fetch the content, unless it is here or on its way; a fetch that has failed is continued. It does not wait.
+    /// Starts or resumes fetching the content, unless it is already stored or being fetched. Does not wait for the fetch.
     ///
-    /// Fails if the key is withheld, if own content is missing, and if there is no room.
+    /// Fails if the key is withheld, if this hub is the origin and has lost the file, or if there is too little disk space.
     pub fn fetch(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Attachment, ServiceError> {
         let (handle, shown) = self.find(reader, id)?;
         match self.availability(&handle, &shown)? {
@@ -111,15 +111,16 @@ impl Attachments {
         }
     }
 
-    /// Ends the fetch of an attachment and deletes its copy; says whether there was any. Own content and what a legal hold keeps is refused.
+    /// Cancels an attachment's fetch and deletes the local copy. Returns whether there was one. Fails if this hub is the origin or
+    /// the copy is under legal hold.
     ///
-    /// It is for operators: other readers may need the copy.
+    /// Offer this only to operators, because other readers may need the copy.
     pub fn drop_copy(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<bool, ServiceError> {
         let (handle, _) = self.find(reader, id)?;
         if handle.origin == self.context.log.me {
             let error =
                 ServiceError::usage("this hub is the origin of the attachment, and other hubs fetch it from here");
-            return Err(error.hint("`cresset withdraw` takes it back"));
+            return Err(error.hint("use `cresset withdraw` to withdraw the attachment"));
         }
         let kind = self.context.directory.find(id)?.map(|item| item.kind);
         if kind == Some(Kind::Copy) && self.context.is_held(id)? {
@@ -130,17 +131,17 @@ impl Attachments {
         if matches!(kind, Some(Kind::Copy | Kind::Partial)) { self.fetches.discard(id) } else { Ok(false) }
     }
 
-    /// Reads all own content, and returns the attachments whose file is missing or does not match its manifest.
+    /// Verifies this hub's own attachments, and returns those whose file is missing or does not match its manifest.
     pub fn verify(&self) -> Result<Vec<(ObjectUuid, Damage)>, ServiceError> {
         self.upkeep.check(true)
     }
 
-    /// Own attachments whose file was missing at the last look, which is at most ten minutes ago. It does not block.
+    /// The number of this hub's attachments whose file was missing at the last check, at most ten minutes ago. Does not block.
     pub fn missing(&self) -> u64 {
         self.upkeep.missing.load(Ordering::Relaxed)
     }
 
-    /// Figures for the metrics page. It does not block.
+    /// Returns the current metrics. Does not block.
     pub fn figures(&self) -> Figures {
         let Context { directory, config, served_bytes, fetched_bytes, bad_chunks, .. } = &*self.context;
         let (own_bytes, copy_bytes) = directory.room();
@@ -199,7 +200,7 @@ impl HubFeature for Attachments {
             tasks.spawn(self.upkeep.clone().follow_removals());
             tasks.spawn(self.upkeep.clone().follow_arrivals());
             tasks.spawn(self.upkeep.clone().keep_house());
-            // A task that panics ends this, and so the node: erasure must not stop unnoticed.
+            // If a task panics, exit and so stop the node: erasure must not stop unnoticed.
             while !matches!(stop.run_until_cancelled(tasks.join_next()).await, None | Some(None | Some(Err(_)))) {}
             self.uploads.stop.cancel();
             tasks.shutdown().await;
@@ -208,7 +209,6 @@ impl HubFeature for Attachments {
     }
 }
 
-/// Why content cannot be had.
 fn unavailable(availability: &Availability) -> ServiceError {
     match availability {
         Availability::Withheld => ServiceError::usage("policy shows this attachment without the key to its content")

@@ -1,4 +1,4 @@
-//! What the service tells about attachments.
+//! Status types of the attachment service.
 
 use cresset_interop::attachment::Manifest;
 use cresset_protocol::diagnostic::Problem;
@@ -7,35 +7,35 @@ use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 /// An attachment as one reader sees it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Attachment {
-    /// What policy shows of its manifest. Texts from other hubs are not trusted.
+    /// The manifest, as far as policy lets the reader see it. Text from other hubs is untrusted.
     pub manifest: Manifest,
     /// The hub that has its content; `None` if policy hides that.
     pub origin: Option<HubId>,
     /// When its manifest was stored here.
     pub stored_at: UnixSeconds,
-    /// Whether the reader can have its content.
+    /// Whether the content is available to the reader.
     pub availability: Availability,
 }
 
-/// Whether a reader can have the content of an attachment.
+/// Whether an attachment's content is available to a reader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Availability {
-    /// It can be read now.
+    /// The content is stored here and can be read.
     Here,
-    /// It is at its origin, and can be fetched.
+    /// The content can be fetched from its origin.
     Absent,
-    /// It is being fetched, also across restarts.
+    /// The content is being fetched. The fetch survives restarts.
     Fetching {
-        /// Content that is stored so far.
+        /// Bytes stored so far.
         bytes: u64,
-        /// Why the fetch waits, if it does. It goes on by itself.
+        /// Why the fetch is waiting, if it is. It resumes automatically.
         problem: Option<Problem>,
     },
-    /// The fetch has given up. Fetching again continues it.
+    /// The fetch failed. Fetching again resumes it.
     Failed {
-        /// Content that is stored so far.
+        /// Bytes stored so far.
         bytes: u64,
-        /// Why; it names the origin.
+        /// The cause, which names the origin hub.
         problem: Problem,
     },
     /// Policy shows the manifest, and withholds the key from this hub or this reader.
@@ -47,37 +47,37 @@ pub enum Availability {
 /// Which attachments are listed, newest first.
 #[derive(Clone, Copy, Debug)]
 pub struct Selection {
-    /// Only those about this object.
+    /// Only attachments about this object.
     pub about: Option<ObjectUuid>,
-    /// How many visible ones are passed over.
+    /// The number of visible attachments to skip.
     pub skip: usize,
-    /// How many are listed at most.
+    /// The maximum number to list.
     pub limit: usize,
 }
 
-/// What is wrong with own content.
+/// A problem with the file of an attachment that was added at this hub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Damage {
-    /// Its file is not there.
+    /// The file is missing.
     Missing,
     /// Its file cannot be read, or does not match the manifest.
     Wrong,
 }
 
-/// Figures for the metrics page.
+/// Metrics of the attachment service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Figures {
-    /// Room that own content and uploads take.
+    /// Disk space used by this hub's own attachments and uploads.
     pub own_bytes: u64,
-    /// Room that copies and fetches take.
+    /// Disk space used by fetched copies and partial fetches.
     pub copy_bytes: u64,
-    /// The configured limit for both.
+    /// The configured limit on total disk space.
     pub bytes_max: u64,
     /// Fetches that run or wait.
     pub fetching: u64,
-    /// Fetches that have given up.
+    /// Fetches that have failed.
     pub failed: u64,
-    /// Own attachments whose file was missing at the last look.
+    /// This hub's attachments whose file was missing at the last check.
     pub missing: u64,
     /// Bytes of chunks that were served since the start.
     pub served_bytes: u64,
@@ -85,6 +85,6 @@ pub struct Figures {
     pub fetched_bytes: u64,
     /// Chunks and lists of digests that did not match their manifest, since the start.
     pub bad_chunks: u64,
-    /// Copies that were deleted to make room, since the start.
+    /// Copies evicted to free disk space since the start.
     pub evicted: u64,
 }

@@ -1,4 +1,4 @@
-//! Keeps the files in step with their manifests: ends what was withdrawn, deletes what was destroyed, and notices what is missing.
+//! Keeps files consistent with their manifests: cancels withdrawn fetches, deletes destroyed content and detects missing files.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -23,11 +23,11 @@ use crate::status::Damage;
 use crate::upload::Uploads;
 use crate::{backup, chunks};
 
-/// How often uploads expire and free space is checked.
+/// Interval between checks for expired uploads and free space.
 const PERIOD: Duration = Duration::from_secs(60);
-/// Every so many periods, all files are compared with their manifests.
+/// Number of periods between comparisons of all files with their manifests.
 const PERIODS_PER_SWEEP: usize = 10;
-/// How long own content is kept without a manifest. After a restore, other hubs may still bring that back.
+/// How long this hub's content is kept without a manifest. After a restore, peers may still return the manifest.
 const ORPHAN_KEPT_S: u64 = 7 * 86_400;
 /// Older manifests are not prefetched, so that turning it on does not fetch a year's files.
 const PREFETCH_AGE_MAX_S: u64 = 7 * 86_400;
@@ -36,19 +36,19 @@ pub(crate) struct Upkeep {
     pub(crate) context: Arc<Context>,
     pub(crate) fetches: Arc<Fetches>,
     pub(crate) uploads: Arc<Uploads>,
-    /// Own attachments whose file was missing at the last look.
+    /// The number of this hub's attachments whose file was missing at the last check.
     pub(crate) missing: AtomicU64,
 }
 
 impl Upkeep {
-    /// Runs until it is dropped. A follower's handler blocks its task, so each part needs a task of its own.
+    /// Handles withdrawals and erasures until dropped. The handler blocks, so this needs its own task.
     pub(crate) async fn follow_removals(self: Arc<Self>) {
         let settle =
             |removals: &[Removal]| removals.iter().try_for_each(|removal| self.settle(&removal.uuid).map(drop));
         self.context.manifests.follower("attachments").removals(settle).await;
     }
 
-    /// Runs until it is dropped, if any kind is prefetched.
+    /// Prefetches new attachments until dropped. Returns at once if prefetching is off.
     pub(crate) async fn follow_arrivals(self: Arc<Self>) {
         if !self.context.config.prefetch.is_empty() {
             let follower = self.context.manifests.follower("attachments-prefetch");
@@ -56,17 +56,17 @@ impl Upkeep {
         }
     }
 
-    /// Runs until it is dropped.
+    /// Runs periodic maintenance until dropped.
     pub(crate) async fn keep_house(self: Arc<Self>) {
         for period in (0..PERIODS_PER_SWEEP).cycle() {
             if let Err(error) = block_in_place(|| self.tidy(period == 0)) {
-                tracing::warn!(%error, "attachments cannot be tidied up; trying again later");
+                tracing::warn!(%error, "attachment maintenance failed; will retry");
             }
             tokio::time::sleep(PERIOD).await;
         }
     }
 
-    /// One period's work. A step that fails does not stop the others.
+    /// Runs one round of maintenance. A failing step does not stop the others.
     pub(crate) fn tidy(&self, sweeps: bool) -> Result<(), ServiceError> {
         let fetches = self.fetches.tidy();
         let uploads = self.uploads.tidy();
@@ -75,7 +75,7 @@ impl Upkeep {
         fetches.and(uploads).and(relieved).and(swept)
     }
 
-    /// The own attachments whose file is missing, and if `reads` also those whose file does not match its manifest.
+    /// Finds this hub's attachments whose file is missing. With `reads`, also verifies each file against its manifest.
     pub(crate) fn check(&self, reads: bool) -> Result<Vec<(ObjectUuid, Damage)>, ServiceError> {
         let Context { manifests, directory, log, .. } = &*self.context;
         let own = manifests.all()?.into_iter().filter(|record| record.origin == log.me);
@@ -100,7 +100,7 @@ impl Upkeep {
         if file.layout.size() != manifest.size || chunks::root(&digests) != manifest.root {
             return Ok(false);
         }
-        // Nobody gets the result once the hub stops, and reading on would keep its database open.
+        // Stop at shutdown: the result is then unused, and further reading would keep the database open.
         for number in (0..file.layout.count()).take_while(|_| !self.uploads.stop.is_cancelled()) {
             if !chunks::is_listed(&digests, number, &file.chunk(number)?) {
                 return Ok(false);
@@ -109,7 +109,7 @@ impl Upkeep {
         Ok(true)
     }
 
-    /// Does what the standing of a manifest demands.
+    /// Cancels the fetch or deletes the files, as the manifest's status requires.
     fn settle(&self, id: &ObjectUuid) -> Result<Standing, ServiceError> {
         let standing = self.context.manifests.standing(id)?;
         match standing {
@@ -121,7 +121,7 @@ impl Upkeep {
                 }
             }
             Standing::Destroyed => {
-                // A crash may have left the key in the entry of the upload. It goes first: the directory may be away.
+                // A crash may have left the key in the upload's entry. Destroy it first, in case the directory is unavailable.
                 self.uploads.discard(id)?;
                 backup::erase(&self.context.storage, id)?;
                 if self.fetches.discard(id)? {
@@ -132,7 +132,7 @@ impl Upkeep {
         Ok(standing)
     }
 
-    /// Settles every file, because a restore can bring back any, and deletes those without a manifest.
+    /// Checks every file against its manifest's status, because a restore can bring back any file, and deletes orphans.
     fn sweep(&self) -> Result<(), ServiceError> {
         let Context { directory, log, publisher, storage, .. } = &*self.context;
         let orphaned_since = storage.key_values(Dataset::AttachmentOrphans);
@@ -176,9 +176,9 @@ impl Upkeep {
             |it: &Stored| it.has_key && self.context.config.prefetch.contains(&it.manifest.description.kind);
         let Some(stored) = self.context.stored(&id)?.filter(is_wanted) else { return Ok(()) };
         match self.fetches.begin(id, stored.manifest.size) {
-            // One large file must not hold up those behind it.
+            // A file that does not fit must not block later prefetches.
             Err(error) if error.kind == ErrorKind::DiskFull => {
-                tracing::warn!(object = %id.hyphenated(), %error, "an attachment is not prefetched");
+                tracing::warn!(object = %id.hyphenated(), %error, "cannot prefetch an attachment");
                 Ok(())
             }
             begun => begun,

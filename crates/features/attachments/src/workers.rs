@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 
 const THREADS: usize = 4;
 
-/// Where the system gives no threads, the caller does the work.
+/// `None` if threads cannot be spawned, in which case jobs run on the calling thread.
 static POOL: LazyLock<Option<ThreadPool>> = LazyLock::new(|| {
     let builder = ThreadPoolBuilder::new().num_threads(THREADS).thread_name(|number| format!("attachments-{number}"));
     // Without a handler, a panic would end the process.

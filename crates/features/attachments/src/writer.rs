@@ -10,14 +10,13 @@ use crate::directory::{Directory, Item};
 use crate::file::ContentFile;
 use crate::workers::Job;
 
-/// Chunks in memory that are being written.
+/// Maximum number of chunk writes in flight.
 const JOBS_MAX: usize = 3;
-/// Chunks from which a sync begins, once the last has ended. Short syncs keep those of the log from waiting.
+/// Unsynced chunks that trigger a sync if none is running. Small syncs avoid delaying the log's own syncs.
 const CHUNKS_PER_SYNC_MIN: u32 = 4;
-/// Chunks from which writing waits for a slow disk.
+/// Unsynced chunks at which writing waits for the running sync.
 const CHUNKS_PER_SYNC_MAX: u32 = 8;
 
-/// Why a chunk was not stored.
 #[derive(Debug)]
 pub(crate) enum WriteError {
     /// The chunk with this number is not the one that the manifest commits to.
@@ -31,7 +30,7 @@ impl From<io::Error> for WriteError {
     }
 }
 
-/// Call [`ChunkWriter::finish`] also after an error: only then does nothing write to the file any more.
+/// Always call [`ChunkWriter::finish`], even after an error: until then, background jobs may still write to the file.
 pub(crate) struct ChunkWriter {
     directory: Arc<Directory>,
     item: Item,
@@ -45,7 +44,6 @@ pub(crate) struct ChunkWriter {
 }
 
 impl ChunkWriter {
-    /// Continues a file that has this many chunks.
     pub(crate) fn new(directory: Arc<Directory>, item: Item, file: Arc<ContentFile>, chunks: u32) -> Self {
         Self {
             directory,
@@ -59,7 +57,7 @@ impl ChunkWriter {
         }
     }
 
-    /// Starts to write the next chunk. An error is that of an earlier one.
+    /// Starts writing the next chunk. A returned error belongs to an earlier chunk.
     pub(crate) async fn push(
         &mut self,
         write: impl FnOnce(&ContentFile) -> Result<(), WriteError> + Send + 'static,
@@ -114,7 +112,7 @@ impl ChunkWriter {
         let Some(syncing) = self.syncing.take() else { return Ok(()) };
         let outcome = syncing.await.unwrap_or_else(|error| Err(io::Error::other(error)));
         if outcome.is_err() {
-            // Nothing more is recorded as synced: whoever resumes checks those chunks.
+            // Record nothing more as synced, so that these chunks are verified on resume.
             (self.has_gap, self.synced) = (true, self.written);
         }
         outcome

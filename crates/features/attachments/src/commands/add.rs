@@ -28,7 +28,7 @@ use crate::control::{Dropped, UploadAnswer};
 use crate::upload::NewUpload;
 
 const UPLOADS: &str = "/v1/attachment-uploads";
-/// Of one request. The hub reads all of a request that it refuses, so that the refusal arrives.
+/// Bytes sent per request. Bounded because the hub reads a rejected request in full, so that the client receives the error.
 const PART_BYTES: u64 = 256 << 20;
 const GEOMETRY_BYTES_MAX: usize = 512 << 10;
 
@@ -36,28 +36,28 @@ const GEOMETRY_BYTES_MAX: usize = 512 << 10;
 pub struct AddArguments {
     /// A file of at most 64 GiB. The hub does not inspect it.
     file: PathBuf,
-    /// What it holds. Captures and sensor data go only to the hubs named with --to or --group.
+    /// The kind of content. Captures and sensor data go only to the hubs named with --to or --group.
     #[arg(long, value_parser = kind_parser())]
     kind: AttachmentKind,
-    /// Its TLP: clear, green, amber, amber+strict, red.
+    /// TLP label: clear, green, amber, amber+strict, red.
     #[arg(long, value_name = "TLP")]
     label: String,
-    /// One line that describes it [default: the file's name].
+    /// A one-line description [default: the file's name].
     #[arg(long, value_name = "TEXT")]
     title: Option<String>,
-    /// The alert or other object that it belongs to.
+    /// The alert or other object that the file belongs to.
     #[arg(long, value_name = "UUID")]
     about: Option<String>,
-    /// When it was recorded: 2026-03-31 (UTC), RFC 3339 or Unix time.
+    /// When the content was recorded: 2026-03-31 (UTC), RFC 3339 or Unix time.
     #[arg(long, value_name = "TIME", value_parser = period::start)]
     recorded: Option<UnixSeconds>,
-    /// The terms under which it may be used.
+    /// The terms under which the content may be used.
     #[arg(long, value_name = "TEXT")]
     licence: Option<String>,
-    /// A GeoJSON Point, LineString or Polygon of what it shows.
+    /// A GeoJSON Point, LineString or Polygon with the location that the content shows.
     #[arg(long, value_name = "FILE")]
     geometry: Option<PathBuf>,
-    /// Its media type, which recipients are told.
+    /// The media type to report to recipients.
     #[arg(long, value_name = "TYPE", default_value = "application/octet-stream")]
     media_type: String,
     /// Sharing groups by name or id, comma-separated.
@@ -75,22 +75,22 @@ pub struct AddArguments {
     /// Wait this long before sending (90s, 5m, 24h; 0 for no wait). `cresset publish undo` cancels it.
     #[arg(long, value_name = "DURATION", value_parser = duration::seconds)]
     hold: Option<u64>,
-    /// Every holder destroys it at this time (2027-06-30, 2027-06-30T12:00:00Z), and so does this hub.
+    /// All hubs, including this one, destroy the attachment at this time (2027-06-30, 2027-06-30T12:00:00Z).
     #[arg(long, value_name = "TIME")]
     destroy_by: Option<String>,
-    /// The same after a period (90d, 12h), or by a retention class of the configuration.
+    /// Destroy the attachment after a period (90d, 12h), or as set by a retention class in the configuration.
     #[arg(long, value_name = "CLASS")]
     retention: Option<String>,
     /// An object that this is derived from, as UUID or UUID@VERSION, or a file that lists them. Repeatable. The hub withdraws it when one of them is withdrawn.
     #[arg(long, value_name = "UUID|LIST")]
     derived_from: Vec<String>,
-    /// Show who could fetch it, and store nothing.
+    /// Show who could fetch the file, and store nothing.
     #[arg(long, conflicts_with_all = ["hold", "plan", "plan_out"])]
     dry_run: bool,
     /// Store the file and save its plan, for `cresset attachment approve`. Nothing is sent.
     #[arg(long, value_name = "PLAN", conflicts_with = "plan")]
     plan_out: Option<PathBuf>,
-    /// Send it as this approved plan says. Repeat the other options that made the plan.
+    /// Send the file according to this approved plan. Repeat the options with which the plan was made.
     #[arg(long, value_name = "PLAN")]
     plan: Option<PathBuf>,
 }
@@ -103,7 +103,7 @@ fn kind_parser() -> impl TypedValueParser<Value = AttachmentKind> {
 pub(super) fn run(client: &Client, arguments: &AddArguments, output: Output) -> Outcome {
     let path = arguments.file.as_path();
     let at = |source| CommandError::file(path, source);
-    // Before it is opened, which would wait for the writer of a pipe.
+    // Check before opening, because opening a pipe blocks until it has a writer.
     if !fs::metadata(path).map_err(at)?.is_file() {
         return Err(CommandError::input(
             path,
@@ -123,14 +123,16 @@ pub(super) fn run(client: &Client, arguments: &AddArguments, output: Output) -> 
     if plan.is_some() && upload.offset == 0 {
         client.post::<Dropped>(&format!("{target}/cancel"), &())?;
         let hint = "give the same file and options as with --plan-out, within a day";
-        return Err(CommandError::input(path, "the hub holds no upload of it that the plan could be for", hint));
+        return Err(CommandError::input(path, "the hub has no upload of this file that matches the plan", hint));
     }
     note_resuming(output, upload.offset, upload.size);
     let sent = send(client, path, &file, &upload).inspect_err(|_| {
         let id = &upload.id;
         note(
             output,
-            &format!("Repeat the command within a day to resume it. `cresset attachment drop {id}` gives it up."),
+            &format!(
+                "Repeat the command within a day to resume it. `cresset attachment drop {id}` cancels the upload."
+            ),
         );
     })?;
     if sent != new.size || Some(fingerprint(&file.metadata().map_err(at)?)) != new.fingerprint {
@@ -151,7 +153,7 @@ pub(super) fn run(client: &Client, arguments: &AddArguments, output: Output) -> 
     Ok(report(&answer, output))
 }
 
-/// A manifest has no second version that could correct a mistyped UUID. Other faults are left to the upload, which names them.
+/// Fails if `about` does not exist, because a manifest cannot be corrected later. The upload itself reports other errors.
 fn require_object(client: &Client, about: &str) -> Result<(), ClientError> {
     match client.get::<IgnoredAny>(&format!("/v1/objects/{}", percent_encode(about))) {
         Err(ClientError::Refused(no)) if no.code == ErrorCode::NotFound => Err(ClientError::Refused(ErrorAnswer {
@@ -168,7 +170,7 @@ fn report(answer: &PublishAnswer, output: Output) -> ExitCode {
     exit_code(answer)
 }
 
-/// Sends what the hub lacks, and returns how much it then has.
+/// Uploads the rest of the file, and returns the offset that the hub reached.
 fn send(client: &Client, path: &Path, file: &File, upload: &UploadAnswer) -> Result<u64, CommandError> {
     let at = |source| CommandError::file(path, source);
     let mut offset = upload.offset;
@@ -180,7 +182,7 @@ fn send(client: &Client, path: &Path, file: &File, upload: &UploadAnswer) -> Res
         part.seek(SeekFrom::Start(offset)).map_err(at)?;
         let part = bar.wrap_read(part.take(PART_BYTES.min(size - offset)));
         let answer: UploadAnswer = match client.send(&target, Query::default().with("offset", Some(offset)), part) {
-            // It is the file that has failed, not the hub.
+            // The error came from reading the local file, not from the hub.
             Err(ClientError::Http(error)) if error.is_user() => return Err(at(io::Error::other(error))),
             answer => answer?,
         };
@@ -226,7 +228,7 @@ fn new_upload(arguments: &AddArguments, metadata: &Metadata) -> Result<NewUpload
     })
 }
 
-/// Differs for another file, and after any write to this one. Hashing the file here too would halve the speed.
+/// Identifies the file and detects writes to it from its metadata. Hashing it here as well would halve the upload speed.
 fn fingerprint(file: &Metadata) -> String {
     let times = [file.mtime(), file.mtime_nsec(), file.ctime(), file.ctime_nsec()];
     format!("{} {} {times:?}", file.ino(), file.len())

@@ -18,23 +18,23 @@ use super::progress::{bar, note, note_resuming};
 use crate::https::{ContentState, Summary};
 
 const PAUSE: Duration = Duration::from_millis(100);
-/// Each look at TLP:RED is an entry in the access log.
+/// Longest polling interval for TLP:RED, where every poll adds an entry to the access log.
 const RED_PAUSE: Duration = Duration::from_secs(10);
-/// A download that breaks off is continued: the hub then names the cause, or fetches a damaged copy again.
+/// Attempts per download. On a retry the hub reports why the download broke off, or refetches a damaged copy.
 const ATTEMPTS: usize = 3;
 
 #[derive(Debug, Args)]
 pub struct GetArguments {
-    /// The attachment.
+    /// UUID of the attachment.
     #[arg(value_name = "UUID")]
     id: String,
-    /// Save it under this name, once its SHA-256 is checked. Without it, the content is only fetched to this hub.
+    /// Save the content to this file after verifying its SHA-256. Without this option, it is only fetched to the hub.
     #[arg(long, short, value_name = "FILE")]
     out: Option<PathBuf>,
     /// Replace FILE if it exists.
     #[arg(long, requires = "out")]
     force: bool,
-    /// Wait at most this long for the fetch (90s, 5m; 0 only starts it), then end with exit code 6. The hub goes on fetching.
+    /// Wait at most this long for the fetch (90s, 5m; 0 only starts it), then exit with code 6. The hub keeps fetching.
     #[arg(long, value_name = "DURATION", value_parser = duration::seconds)]
     wait: Option<u64>,
 }
@@ -83,7 +83,6 @@ fn text(got: &Got) -> String {
     }
 }
 
-/// Waits until the hub has the content.
 fn fetch(client: &Client, target: &str, wait_s: Option<u64>, output: Output) -> Result<Summary, CommandError> {
     let began = Instant::now();
     let mut told = None;
@@ -98,7 +97,7 @@ fn fetch(client: &Client, target: &str, wait_s: Option<u64>, output: Output) -> 
         let left = Duration::from_secs(wait_s.unwrap_or(u64::MAX)).saturating_sub(began.elapsed());
         if left.is_zero() {
             let cause = format!("the hub has fetched {} of {}", bytes(now.bytes_here), bytes(now.manifest.size));
-            return Err(failure(ErrorCode::Busy, cause, "it goes on fetching; repeat the command later"));
+            return Err(failure(ErrorCode::Busy, cause, "the hub is still fetching; repeat the command later"));
         }
         let pause = if now.manifest.tlp == Tlp::Red { began.elapsed().clamp(PAUSE, RED_PAUSE) } else { PAUSE };
         std::thread::sleep(pause.min(left));
@@ -152,7 +151,7 @@ fn download(client: &Client, target: &str, part: &mut Part, size: u64) -> Result
     written.map_err(|source| CommandError::file(&part.path, source))
 }
 
-/// With the exit code that the same refusal of the hub has.
+/// Builds an error that maps to the same exit code as the hub's error `code`.
 fn failure(code: ErrorCode, error: String, hint: &str) -> CommandError {
     ClientError::Refused(ErrorAnswer { code, error, hint: Some(hint.to_owned()) }).into()
 }

@@ -38,7 +38,7 @@ pub enum AttachmentCommand {
     Get(get::GetArguments),
     /// Delete this hub's copy of another hub's content, or your own unfinished upload.
     Drop {
-        /// The attachment or upload.
+        /// UUID of the attachment or upload.
         #[arg(value_name = "UUID")]
         id: String,
     },

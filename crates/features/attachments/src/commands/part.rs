@@ -1,4 +1,4 @@
-//! A file that is being saved. It gets its name only when it is complete and has the right digest.
+//! A partial download, which is renamed to its final name only when it is complete and its digest matches.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read, Write};
@@ -10,10 +10,9 @@ use data_encoding::HEXLOWER;
 use rustix::fs::{Advice, fadvise};
 
 const BUFFER_BYTES: usize = 1 << 20;
-/// The hub may be on the same disk. One sync of gigabytes would keep its log waiting for seconds.
+/// Bytes between syncs. Syncing gigabytes at once would stall the log of a hub on the same disk for seconds.
 const SYNC_BYTES: u64 = 8 << 20;
 
-/// The part of an attachment that is saved so far.
 pub(super) struct Part {
     pub(super) path: PathBuf,
     pub(super) bytes: u64,
@@ -22,7 +21,7 @@ pub(super) struct Part {
 }
 
 impl Part {
-    /// Opens the part at `path`, for its owner only, and reads what an earlier run left in it.
+    /// Opens or creates the partial file with mode 0600, and hashes any content from an earlier run.
     pub(super) fn open(path: PathBuf) -> io::Result<Self> {
         let mut file = File::options().read(true).append(true).create(true).mode(0o600).open(&path)?;
         file.try_lock().map_err(|error| match error {
@@ -40,13 +39,13 @@ impl Part {
         self.bytes += piece.len() as u64;
         if before / SYNC_BYTES != self.bytes / SYNC_BYTES {
             self.file.sync_data()?;
-            // It is only advice: the page cache is of more use to the hub's database.
+            // Best effort: leave the page cache to the hub's database.
             let _ = fadvise(&self.file, 0, None, Advice::DontNeed);
         }
         Ok(())
     }
 
-    /// Gives it its name if it has this digest. Otherwise it is deleted, and the result is `false`.
+    /// Renames the file to `name` if its digest matches. Otherwise deletes it and returns `false`.
     pub(super) fn finish(self, sha256: &str, name: &Path, overwrites: bool) -> io::Result<bool> {
         if HEXLOWER.encode(self.hash.finish().as_ref()) != sha256 {
             return fs::remove_file(&self.path).map(|()| false);
@@ -63,7 +62,7 @@ impl Part {
     }
 }
 
-/// The SHA-256 of a file so far, and its length.
+/// Hashes a file, and returns the unfinished SHA-256 state and the number of bytes read.
 pub(super) fn hash_of(file: &mut File) -> io::Result<(Context, u64)> {
     let mut hash = Context::new(&SHA256);
     let mut bytes = 0;

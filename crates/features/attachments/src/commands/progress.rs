@@ -1,10 +1,10 @@
-//! What a person is told while bytes move.
+//! Progress output for uploads and downloads.
 
 use cresset_api::Output;
 use cresset_api::output::bytes;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
-/// With `--json`, standard error holds nothing but the error.
+/// Prints a note to standard error, except with `--json`, which reserves that stream for the error.
 pub(super) fn note(output: Output, line: &str) {
     if !output.json {
         eprintln!("{line}");
@@ -17,7 +17,7 @@ pub(super) fn note_resuming(output: Output, done: u64, size: u64) {
     }
 }
 
-/// It disappears when it is dropped.
+/// Creates a progress bar that is cleared when dropped.
 pub(super) fn bar(what: &'static str, done: u64, size: u64) -> ProgressBar {
     let style = ProgressStyle::with_template("{msg} {wide_bar} {bytes}/{total_bytes}, {bytes_per_sec}, {eta} left");
     let bar = ProgressBar::new(size).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));

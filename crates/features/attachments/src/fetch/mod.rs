@@ -1,4 +1,4 @@
-//! Fetches content from its origin, and goes on after any interruption. A fetch exists as long as its partial file does.
+//! Fetches content from its origin hub, resuming after interruptions. A fetch exists as long as its partial file does.
 
 mod turn;
 
@@ -22,18 +22,18 @@ use crate::directory::{Item, Kind};
 use crate::file;
 use crate::status::Availability;
 
-/// Fetches that run, wait or have failed.
+/// Maximum number of running, waiting and failed fetches.
 const FETCHES_MAX: usize = 4_096;
-/// Fetches that receive at a time, from all hubs.
+/// Maximum number of fetches receiving data at once, across all hubs.
 const RECEIVING_MAX: usize = 6;
-/// How often a piece that does not match is fetched again.
+/// Maximum number of retries for a piece whose digest does not match.
 const RETRIES_MAX: u32 = 3;
 /// The pause after an interruption. It doubles until the fetch makes progress.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// How long a failed fetch keeps its room.
+/// How long a failed fetch keeps its reserved disk space.
 const FAILED_KEPT_S: u64 = 86_400;
-/// How long a fetch that makes no progress keeps its room.
+/// How long a stalled fetch keeps its reserved disk space.
 const STALLED_KEPT_S: u64 = 7 * 86_400;
 
 struct Fetch {
@@ -42,12 +42,12 @@ struct Fetch {
     is_started: bool,
     problem: Option<Problem>,
     failed_at: Option<UnixSeconds>,
-    /// The most bytes that it was seen to have, and since when.
+    /// The highest byte count observed, and when it was first observed.
     reached: (u64, UnixSeconds),
 }
 
 impl Fetch {
-    /// Notes its progress, and returns when it loses its room.
+    /// Records progress, and returns the time at which the fetch expires.
     fn renew(&mut self, now: UnixSeconds) -> u64 {
         let bytes = self.item.stored();
         if bytes > self.reached.0 {
@@ -64,7 +64,7 @@ pub(crate) struct Fetches {
     /// Held while a fetch is begun or ended, so that its file and its entry change together.
     changing: Mutex<()>,
     queued: Notify,
-    /// Fetches take turns at the streams to each origin.
+    /// Limits the number of concurrent streams to each origin.
     streams: Mutex<BTreeMap<HubId, Arc<Semaphore>>>,
     receiving: Semaphore,
 }
@@ -84,7 +84,7 @@ impl Fetches {
             Some(item) => item,
             None if self.all.lock().len() >= FETCHES_MAX => {
                 let error = ServiceError::not_yet(format!("{FETCHES_MAX} attachments are being fetched already"));
-                return Err(error.hint("wait for some, or end them with `cresset attachment drop`"));
+                return Err(error.hint("wait for some to finish, or cancel them with `cresset attachment drop`"));
             }
             None => self.context.reserve(id, Kind::Partial, size)?,
         };
@@ -92,8 +92,7 @@ impl Fetches {
         Ok(())
     }
 
-    /// Continues the fetches that a restart has interrupted, and deletes those that failed a day ago or have stalled for a
-    /// week. It blocks.
+    /// Resumes fetches after a restart, and deletes those that failed a day ago or have stalled for a week. Blocks.
     pub(crate) fn tidy(&self) -> Result<(), ServiceError> {
         let _changing = self.changing.lock();
         let now = self.context.log.now();
@@ -108,13 +107,12 @@ impl Fetches {
         Ok(())
     }
 
-    /// Ends the fetch of an attachment and deletes its files. Says whether there were any. It blocks.
+    /// Cancels an attachment's fetch and deletes its files. Returns whether there were any. Blocks.
     pub(crate) fn discard(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
         let _changing = self.changing.lock();
         self.remove(id)
     }
 
-    /// How far the fetch of a partial file is.
     pub(crate) fn progress(&self, item: &Item) -> Availability {
         let all = self.all.lock();
         let bytes = item.stored();
@@ -126,14 +124,14 @@ impl Fetches {
         }
     }
 
-    /// How many go on, and how many have failed.
+    /// Returns the numbers of active and of failed fetches.
     pub(crate) fn counts(&self) -> (u64, u64) {
         let all = self.all.lock();
         let failed = all.values().filter(|fetch| fetch.failed_at.is_some()).count();
         ((all.len() - failed) as u64, failed as u64)
     }
 
-    /// Runs the fetches until it is dropped.
+    /// Runs the queued fetches until the future is dropped.
     pub(crate) async fn run(self: Arc<Self>) {
         let mut running = JoinSet::new();
         loop {
@@ -173,7 +171,7 @@ impl Fetches {
         self.context.directory.remove(id)
     }
 
-    /// Changes the entry of a fetch, unless another fetch has taken its place.
+    /// Updates a fetch's entry, unless a newer fetch has replaced it.
     fn update(&self, item: &Item, change: impl FnOnce(&mut Fetch)) {
         if let Some(fetch) = self.all.lock().get_mut(&item.id).filter(|fetch| fetch.item.is(item)) {
             change(fetch);
@@ -200,7 +198,7 @@ impl Fetches {
         Ok(())
     }
 
-    /// Takes turns until all chunks are stored or the fetch fails permanently.
+    /// Keeps fetching until all chunks are stored or the fetch fails permanently.
     async fn persist(&self, item: &Item) -> Result<(), Problem> {
         let stored = block_in_place(|| self.context.stored(&item.id));
         let stored = stored.map_err(|error| ServiceError::from(error).problem())?;
@@ -231,7 +229,7 @@ impl Fetches {
         turn::take(&self.context, item, stored, &|| self.update(item, |fetch| fetch.problem = None)).await
     }
 
-    /// Why the fetch waits; as an error, why it gives up.
+    /// Classifies an interruption: `Ok` means retry later, and `Err` means give up. Both carry the reason.
     fn judge(
         &self,
         interruption: Interruption,
@@ -267,7 +265,7 @@ impl Fetches {
     }
 }
 
-/// What keeps an origin from serving, to follow its name.
+/// Describes why an origin cannot serve. The text follows the origin's name in a message.
 fn obstacle(error: &RequestError) -> String {
     match error {
         RequestError::NotConnected => "is not connected".to_owned(),
@@ -279,7 +277,7 @@ fn obstacle(error: &RequestError) -> String {
     }
 }
 
-/// The piece that did not match last, and how often in a row.
+/// The last piece whose digest did not match, and its number of consecutive mismatches.
 #[derive(Default)]
 struct Mismatches(Option<(AttachmentPiece, u32)>);
 

@@ -1,4 +1,4 @@
-//! One stream's worth of a fetch. Nothing is stored that the manifest's root does not cover.
+//! One turn of a fetch: a time-limited transfer on one stream. Only data verified against the manifest's root is stored.
 
 use std::io;
 use std::sync::Arc;
@@ -17,10 +17,9 @@ use crate::directory::Item;
 use crate::file::ContentFile;
 use crate::writer::{ChunkWriter, WriteError};
 
-/// After this time a fetch asks for nothing more and queues again, so that a small file does not wait for a large one.
+/// After this time a fetch stops requesting chunks and queues again, so that a large file cannot starve a small one.
 const TURN: Duration = Duration::from_secs(30);
 
-/// Why a turn ended early.
 pub(super) enum Interruption {
     Peer(RequestError),
     Mismatch(AttachmentPiece),
@@ -48,7 +47,7 @@ impl From<WriteError> for Interruption {
     }
 }
 
-/// Fetches what a partial file lacks, and says whether it is complete. `on_answer` is called when the first chunk arrives.
+/// Fetches missing chunks, and returns whether the file is complete. Calls `on_answer` when the first chunk arrives.
 pub(super) async fn take(
     context: &Context,
     item: &Item,
@@ -61,7 +60,7 @@ pub(super) async fn take(
     let file = Arc::new(file);
     let object = manifest.id;
     if layout.size() != manifest.size {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "it has another size than the manifest").into());
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "its size differs from the size in the manifest").into());
     }
     let digests =
         Arc::new(digests(&mut stream, &file, &AttachmentRequest { object, chunks: None }, &manifest.root).await?);
@@ -69,16 +68,16 @@ pub(super) async fn take(
     item.set_stored(layout.bytes_before(first));
 
     let mut writer = ChunkWriter::new(context.directory.clone(), item.clone(), file, first);
-    // Buffers of chunks that are written. A new one would have to be mapped and cleared.
+    // Reuse the buffers of written chunks, to avoid mapping and zeroing new memory.
     let spare = Arc::new(Mutex::new(Vec::<Vec<u8>>::new()));
     let receiving = async {
         let mut asked = first;
         let end = Instant::now() + TURN;
         for number in first..layout.count() {
-            // The next request is on its way while one is answered.
+            // Pipeline the requests: send the next one while the current response is still arriving.
             while asked < layout.count() && asked - number <= CHUNKS_PER_REQUEST_MAX && Instant::now() < end {
                 let count = CHUNKS_PER_REQUEST_MAX.min(layout.count() - asked);
-                // If the origin has ended the stream, the answer says why.
+                // If the origin has closed the stream, reading the response reports why.
                 let _ =
                     stream.ask(&AttachmentRequest { object, chunks: Some(ChunkRange { first: asked, count }) }).await;
                 asked += count;
@@ -111,7 +110,7 @@ pub(super) async fn take(
     let received = receiving.await;
     let written = writer.finish().await;
     let written = match (received, written) {
-        // Of two errors, the one about the earlier chunk counts.
+        // If both failed, report the error for the earlier chunk.
         (Ok(()) | Err(Interruption::Peer(_)), Err(error)) => return Err(error.into()),
         (Err(interruption), _) => return Err(interruption),
         (Ok(()), Ok(written)) => written,
@@ -120,7 +119,7 @@ pub(super) async fn take(
     Ok(written == layout.count())
 }
 
-/// The digests of all chunks: those in the file if they match the root, else the origin's.
+/// Returns the chunk digests from the file if they match `root`, and otherwise fetches them from the origin.
 async fn digests(
     stream: &mut AttachmentStream,
     file: &ContentFile,
@@ -130,14 +129,14 @@ async fn digests(
     if let Some(stored) = block_in_place(|| file.digests().ok().filter(|stored| chunks::root(stored) == *root)) {
         return Ok(stored);
     }
-    // If the origin has ended the stream, the answer says why.
+    // If the origin has closed the stream, reading the response reports why.
     let _ = stream.ask(request).await;
     let digests = stream.piece(file.layout.digests_bytes()).await?;
     block_in_place(|| {
         if chunks::root(&digests) != *root {
             return Err(Interruption::Mismatch(AttachmentPiece::Digests));
         }
-        // Chunks that were checked against other digests do not count.
+        // Discard any chunks that were verified against different digests.
         Ok(file.truncate(0).and_then(|()| file.write_digests(0, &digests))?)
     })?;
     Ok(digests)

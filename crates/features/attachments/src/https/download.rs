@@ -19,10 +19,10 @@ use super::headers::{Wanted, safe_file_name, wanted};
 use crate::download::Content;
 use crate::service::Attachments;
 
-/// What a download holds in memory: the chunks that are read ahead, and those on their way to the client.
+/// Memory used by one download: the read-ahead chunks and those being sent.
 const BUFFERED_BYTES: usize = 6 << 20;
 
-/// A request for content that policy allows.
+/// An authorised download request.
 pub struct Download {
     content: Content,
     wanted: Wanted,
@@ -30,7 +30,7 @@ pub struct Download {
 }
 
 impl Download {
-    /// Opens content that is here for a `GET` or `HEAD`, and writes to the access log if any of it will be sent. It blocks.
+    /// Opens locally stored content for a `GET` or `HEAD`, and logs the access if a body will be sent. Blocks.
     pub fn open(
         attachments: &Attachments,
         reader: &Reader<'_>,
@@ -49,16 +49,16 @@ impl Download {
         Ok(Self { content, wanted, has_body })
     }
 
-    /// The response. Its body breaks off at a damaged chunk and at a withdrawal.
+    /// Builds the response. The body is aborted at a damaged chunk or when the attachment is withdrawn.
     pub async fn response(self) -> Result<Response, ServiceError> {
         let Self { content, wanted, has_body } = self;
         let manifest = &content.manifest;
         let size = content.manifest.size;
-        // The content carries no label of its own.
+        // Put the TLP label in the file name, because the content itself has none.
         let name =
             format!("{}_{}", manifest.tlp.label().replace([':', '+'], "-"), safe_file_name(&manifest.description.name));
         let head = Response::builder()
-            // Never a type that a browser would show: the content is somebody else's.
+            // The content is untrusted, so never use a type that a browser would render.
             .header(CONTENT_TYPE, "application/octet-stream")
             .header(CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\""))
             .header(X_CONTENT_TYPE_OPTIONS, "nosniff")
@@ -85,12 +85,12 @@ fn entity_tag(content: &Content) -> String {
     format!("\"{}\"", content.manifest.sha256)
 }
 
-/// Reads the first piece at once, so that a client which resumes where a body broke off is told the cause.
+/// Reads the first piece eagerly, so that a client that resumes an aborted download gets an error response with the cause.
 async fn body(content: Content, range: Range<u64>) -> Result<Body, ServiceError> {
     let id = content.manifest.id.hyphenated();
     let mut pieces = content.read(range);
     let first = pieces.next().await.transpose()?;
     let rest =
-        pieces.inspect_err(move |error| tracing::warn!(attachment = id.as_str(), %error, "a download broke off"));
+        pieces.inspect_err(move |error| tracing::warn!(attachment = id.as_str(), %error, "a download was aborted"));
     Ok(Body::from_stream(stream::iter(first.map(Ok)).chain(rest).fuse()))
 }

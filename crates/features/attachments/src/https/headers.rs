@@ -1,26 +1,24 @@
-//! The values of `Range`, `Upload-Metadata` and `Content-Disposition`. The fuzz target includes this file, so it uses nothing of the hub.
+//! `Range`, `Upload-Metadata` and `Content-Disposition` values. A fuzz target includes this file, so it must not use hub crates.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use data_encoding::BASE64_NOPAD;
 
-/// Longest `Upload-Metadata`. A geometry takes most of it.
+/// Maximum length of `Upload-Metadata`, most of which is for a geometry.
 pub(super) const METADATA_BYTES_MAX: usize = 64 << 10;
 const FILE_NAME_CHARS_MAX: usize = 120;
 
-/// What a `Range` header asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Wanted {
     /// The header is malformed, or has another unit or several ranges. RFC 9110 section 14.2 lets a server ignore it then.
     Whole,
-    /// These bytes: at least one, and all within the content.
+    /// A non-empty range within the content.
     Part(Range<u64>),
-    /// Only bytes beyond the end.
+    /// The range starts beyond the end of the content.
     Unsatisfiable,
 }
 
-/// Reads a `Range` header for content of `size` bytes.
 pub(super) fn wanted(header: &str, size: u64) -> Wanted {
     match bounds(header, size) {
         None => Wanted::Whole,
@@ -42,12 +40,12 @@ fn bounds(header: &str, size: u64) -> Option<Range<u64>> {
     }
 }
 
-/// Decimal digits and nothing else. A number beyond 64 bits counts as the largest.
+/// Parses a string of decimal digits, saturating at `u64::MAX`.
 pub(super) fn number(text: &str) -> Option<u64> {
     (!text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())).then(|| text.parse().unwrap_or(u64::MAX))
 }
 
-/// Reads `Upload-Metadata`: pairs of a key and a value in Base64, separated by commas. The error is for the client.
+/// Parses `Upload-Metadata`: comma-separated pairs of a key and a Base64 value. The error is a message for the client.
 pub(super) fn metadata(header: &str) -> Result<BTreeMap<&str, String>, String> {
     if header.len() > METADATA_BYTES_MAX {
         return Err(format!("Upload-Metadata has more than {METADATA_BYTES_MAX} bytes."));
@@ -65,10 +63,10 @@ pub(super) fn metadata(header: &str) -> Result<BTreeMap<&str, String>, String> {
     Ok(pairs)
 }
 
-/// Somebody else's file name, reduced to what is harmless in a header, a shell and every file system.
+/// Sanitises an untrusted file name for use in a header, a shell and any file system.
 pub(super) fn safe_file_name(name: &str) -> String {
     let name = name.rsplit(['/', '\\']).next().unwrap_or_default();
-    // The end has the extension.
+    // Truncate from the front to keep the extension.
     let kept = name.chars().skip(name.chars().count().saturating_sub(FILE_NAME_CHARS_MAX));
     let safe: String = kept.map(|it| if it.is_ascii_alphanumeric() || ".-".contains(it) { it } else { '_' }).collect();
     match safe.trim_matches(['.', '-']) {

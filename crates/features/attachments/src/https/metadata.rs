@@ -1,4 +1,4 @@
-//! What the pairs of `Upload-Metadata` say about an attachment and its release.
+//! Converts `Upload-Metadata` into an attachment description and publish options.
 
 use cresset_hub::publish::request::PublishQuery;
 use cresset_interop::attachment::{AttachmentKind, Description};
@@ -8,10 +8,10 @@ use super::headers::{metadata, number};
 use crate::upload::NewUpload;
 
 const KEYS: &str = "filename, filetype, title, kind, label, to, group, only, about, recorded, licence, geometry, destroy_by and retention";
-/// Of an unknown key in its error.
+/// Maximum number of characters of an unknown key that an error quotes.
 const QUOTED_CHARS_MAX: usize = 40;
 
-/// The error is for the client. Uploads of accounts always wait for the hub's hold window.
+/// Builds an upload request, or an error message for the client. Accounts cannot override the hub's hold window.
 pub(super) fn new_upload(header: &str, size: u64) -> Result<NewUpload, String> {
     let mut pairs = metadata(header)?;
     let only = match pairs.remove("only").as_deref() {
@@ -20,7 +20,7 @@ pub(super) fn new_upload(header: &str, size: u64) -> Result<NewUpload, String> {
         Some(_) => return Err("`only` must be true or false.".to_owned()),
     };
     let mut take = |key: &str| pairs.remove(key).filter(|value| !value.is_empty());
-    // Clients for browsers send both spellings, and a path that is of no use here.
+    // Browser clients send both spellings, and a `relativePath` that is ignored.
     let name = take("filename").or(take("name"));
     let media_type = take("filetype").or(take("type"));
     let _ = take("relativePath");
@@ -56,7 +56,7 @@ pub(super) fn new_upload(header: &str, size: u64) -> Result<NewUpload, String> {
     // A misspelt `only` or `destroy_by` would share more, or for longer, than was meant.
     if let Some(key) = pairs.keys().next() {
         let key: String = key.chars().take(QUOTED_CHARS_MAX).collect();
-        return Err(format!("Upload-Metadata has the unknown key `{key}`. It takes {KEYS}."));
+        return Err(format!("Upload-Metadata has the unknown key `{key}`. Valid keys are {KEYS}."));
     }
     Ok(NewUpload { description, size, query, fingerprint: None, tus_metadata: Some(header.to_owned()) })
 }

@@ -29,12 +29,12 @@ pub struct AttachmentRoutes {
 }
 
 impl AttachmentRoutes {
-    /// In front of the hub's service.
+    /// Creates the routes for the hub's attachment service.
     pub fn new(context: &GatewayContext, attachments: Arc<Attachments>) -> Self {
         Self { attachments, access: context.access.clone(), accounts: context.accounts.clone() }
     }
 
-    /// Their description, without a running hub.
+    /// Returns the OpenAPI description of the routes. Needs no running hub.
     pub fn describe() -> OpenApi {
         Self::router().into_openapi()
     }

@@ -26,7 +26,7 @@ use crate::status::{Attachment, Availability, Selection};
 
 const LISTED: usize = 100;
 const LISTED_MAX: usize = 1_000;
-/// A client is asked to come back when a fetch at this rate would be done, within these seconds.
+/// The fetch rate assumed for estimating `Retry-After`, which is capped at `RETRY_S_MAX`.
 const EXPECTED_BYTES_PER_S: u64 = 50 << 20;
 const RETRY_S_MAX: u64 = 60;
 
@@ -36,9 +36,9 @@ type Service = State<Arc<AttachmentRoutes>>;
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 struct Page {
-    /// Only those about the object with this UUID, such as an alert.
+    /// Only attachments about the object with this UUID, such as an alert.
     about: Option<String>,
-    /// How many to skip.
+    /// Number of attachments to skip.
     offset: Option<usize>,
     /// 100 by default, at most 1,000.
     limit: Option<usize>,
@@ -50,7 +50,7 @@ pub(super) fn router() -> OpenApiRouter<Arc<AttachmentRoutes>> {
 
 /// The attachments, newest first.
 #[utoipa::path(get, path = "/attachments", tag = "Attachments", params(Page),
-    responses((status = 200, description = "Each with its manifest and state. Reading TLP:RED is logged.", body = Vec<Object>))
+    responses((status = 200, description = "The attachments, each with its manifest and state. Reading TLP:RED is logged.", body = Vec<Object>))
 )]
 async fn list(
     State(routes): Service,
@@ -71,7 +71,7 @@ async fn list(
 }
 
 /// One attachment, with the progress of its fetch.
-#[utoipa::path(get, path = "/attachments/{id}", tag = "Attachments", params(("id" = String, Path, description = "Its UUID.")),
+#[utoipa::path(get, path = "/attachments/{id}", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the attachment.")),
     responses((status = 200, description = "Its manifest, `origin`, `bytes_here`, and `state`: here, absent, fetching, failed, withheld or missing.", body = Object))
 )]
 async fn show(State(routes): Service, caller: Caller, Path(id): Path<String>) -> Result<Json<Summary>, HttpError> {
@@ -84,15 +84,15 @@ async fn show(State(routes): Service, caller: Caller, Path(id): Path<String>) ->
 
 /// The content of an attachment, as a download.
 ///
-/// It takes `HEAD`, one `Range` and `If-Range`. The `ETag` is the content's SHA-256. The access log records each download.
-#[utoipa::path(get, path = "/attachments/{id}/content", tag = "Attachments", params(("id" = String, Path, description = "Its UUID.")),
+/// Supports `HEAD`, a single `Range` and `If-Range`. The `ETag` is the content's SHA-256. Each download is logged.
+#[utoipa::path(get, path = "/attachments/{id}/content", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the attachment.")),
     responses(
-        (status = 200, description = "All of it.", content_type = "application/octet-stream", body = String),
-        (status = 206, description = "The range.", content_type = "application/octet-stream", body = String),
+        (status = 200, description = "The complete content.", content_type = "application/octet-stream", body = String),
+        (status = 206, description = "The requested range.", content_type = "application/octet-stream", body = String),
         (status = 416, description = "The range begins beyond the end."),
         (status = 422, description = "The file at this hub is damaged or lost."),
-        (status = 503, description = "The hub is fetching it from its origin: ask again after `Retry-After` seconds."),
-        (status = 507, description = "The hub has no room to fetch it.")
+        (status = 503, description = "The hub is fetching the content from its origin. Retry after `Retry-After` seconds."),
+        (status = 507, description = "The hub has too little disk space to fetch the content.")
     )
 )]
 async fn content(
@@ -124,13 +124,14 @@ fn require_here(summary: &Summary) -> Result<(), HttpError> {
     }
     let here = summary.bytes_here;
     let size = summary.manifest.size;
-    let waits = summary.problem.as_ref().map(|problem| format!(" It waits: {problem}.")).unwrap_or_default();
+    let waits =
+        summary.problem.as_ref().map(|problem| format!(" The fetch is waiting: {problem}.")).unwrap_or_default();
     let message = format!("The hub is fetching the content from its origin, and has {here} of {size} bytes.{waits}");
     let seconds = (size.saturating_sub(here) / EXPECTED_BYTES_PER_S).clamp(1, RETRY_S_MAX);
     Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message).with_header(RETRY_AFTER, HeaderValue::from(seconds)))
 }
 
-/// Hints are for operators, and the state of the consortium is for the own organisation.
+/// Builds the summary without the operator hint. Fetch problems reveal peer status, so constituents do not see them.
 fn summary(attachments: &Attachments, reader: &Reader<'_>, attachment: Attachment) -> Summary {
     let summary = attachments.summary(attachment);
     Summary { problem: summary.problem.filter(|_| reader.principal().client.kind.is_own()), hint: None, ..summary }
@@ -144,7 +145,7 @@ async fn read<T: Send + 'static>(
     let started = Instant::now();
     let attachments = routes.attachments.clone();
     let found = read_as(&routes.access, caller, Output::INTERACTIVE, move |reader| work(&attachments, reader)).await;
-    // A hidden attachment must take as long as an absent one.
+    // The response time must not distinguish a hidden attachment from an absent one.
     let is_absent = found.as_ref().is_err_and(HttpError::is_not_found);
     if is_absent {
         pad_latency(started).await;

@@ -1,4 +1,4 @@
-//! An attachment as JSON and pages show it.
+//! The representation of an attachment in JSON responses and pages.
 
 use cresset_interop::attachment::Manifest;
 use serde::{Deserialize, Serialize};
@@ -7,47 +7,47 @@ use crate::service::Attachments;
 use crate::status::{Attachment, Availability};
 
 cresset_hub::states! {
-    /// Whether the content of an attachment can be had.
+    /// The availability of an attachment's content at this hub.
     ContentState {
-        /// It can be read now.
+        /// The content is stored here and can be read.
         Here = "here",
-        /// It is at its origin.
+        /// The content has not been fetched from its origin.
         Absent = "absent",
-        /// It is on its way.
+        /// The content is being fetched.
         Fetching = "fetching",
-        /// The fetch has given up; asking again continues it.
+        /// The fetch failed. Requesting the content again resumes it.
         Failed = "failed",
-        /// Policy shows the manifest without the key.
+        /// Policy shows the manifest but withholds the content key.
         Withheld = "withheld",
         /// This hub is its origin, and has lost the file.
         Missing = "missing",
     }
 }
 
-/// One attachment. Its texts may be another hub's.
+/// An attachment and its state. The text fields may come from another hub and are untrusted.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Summary {
-    /// What policy shows of its manifest.
+    /// The manifest, as far as policy lets the reader see it.
     #[serde(flatten)]
     pub manifest: Manifest,
     /// Country and domain of the hub that has its content, unless policy hides that.
     pub origin: Option<String>,
     /// When its manifest was stored here, in POSIX seconds.
     pub stored_at: u64,
-    /// Where its content is.
+    /// The availability of the content.
     pub state: ContentState,
     /// Bytes of the content that are at this hub.
     pub bytes_here: u64,
     /// Why the fetch waits or has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
-    /// What an operator can do about that.
+    /// How an operator can fix `problem`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
 }
 
 impl Attachments {
-    /// Names the origin of an attachment, and flattens its state.
+    /// Builds the summary, resolving the origin's name and flattening the state.
     pub fn summary(&self, attachment: Attachment) -> Summary {
         let Attachment { manifest, origin, stored_at, availability } = attachment;
         let (state, bytes_here, problem) = match availability {

@@ -42,9 +42,9 @@ pub(super) fn router() -> OpenApiRouter<Arc<AttachmentRoutes>> {
     OpenApiRouter::new().routes(routes!(offer, create)).routes(routes!(progress, append, terminate, tunnel))
 }
 
-/// What this server offers of tus.
+/// Reports the supported tus version, extensions and maximum size.
 #[utoipa::path(options, path = "/attachments/uploads", tag = "Attachments",
-    responses((status = 204, description = "In `Tus-Version`, `Tus-Extension` and `Tus-Max-Size`."))
+    responses((status = 204, description = "See the headers `Tus-Version`, `Tus-Extension` and `Tus-Max-Size`."))
 )]
 async fn offer() -> Reply {
     let extensions = "creation,expiration,termination";
@@ -53,24 +53,27 @@ async fn offer() -> Reply {
     versioned(Ok((StatusCode::NO_CONTENT, headers).into_response()))
 }
 
-/// Begins the upload of an attachment, by tus 1.0.0.
+/// Creates an attachment upload (tus 1.0.0).
 ///
-/// It needs `Upload-Length`, and `filename`, `kind` and `label` in `Upload-Metadata`. Further keys are `title`, `filetype`, `to`, `group`, `only`, `about`, `recorded`, `licence`, `geometry`, `destroy_by` and `retention`. What could not be released is refused now.
+/// Requires `Upload-Length`, and `filename`, `kind` and `label` in `Upload-Metadata`. Optional keys are `title`, `filetype`, `to`,
+/// `group`, `only`, `about`, `recorded`, `licence`, `geometry`, `destroy_by` and `retention`. An attachment that could not be
+/// released is rejected before any content is sent.
 #[utoipa::path(post, path = "/attachments/uploads", tag = "Attachments",
     responses(
         (status = 201, description = "`Location` ends with the UUID of the attachment."),
         (status = 412, description = "`Tus-Resumable` is not 1.0.0."),
-        (status = 507, description = "The hub has no room for it.")
+        (status = 507, description = "The hub has too little disk space for the file.")
     )
 )]
 async fn create(State(routes): Service, caller: Caller, headers: HeaderMap) -> Reply {
     versioned(routes.create(&caller, &headers).await)
 }
 
-/// How far an upload is, and who got its attachment.
+/// Returns the progress of an upload and, once it is published, its recipients.
 ///
-/// tus clients ask with `HEAD`. `Upload-Metadata` is repeated until the upload is finished. Asking ends a `PATCH` that is under way, and publishes an upload that has all its bytes.
-#[utoipa::path(get, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "Its UUID.")),
+/// tus clients use `HEAD`. `Upload-Metadata` is echoed until the upload is finished. This request interrupts a running `PATCH`, and
+/// publishes an upload that has all its bytes.
+#[utoipa::path(get, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
     responses((status = 200, description = "`offset`, `size` and `state`; at the end also `recipients` and `warnings`.", body = Object))
 )]
 async fn progress(State(routes): Service, caller: Caller, Path(id): Path<String>, request: Request) -> Reply {
@@ -80,12 +83,12 @@ async fn progress(State(routes): Service, caller: Caller, Path(id): Path<String>
 /// Adds bytes to an upload. The last byte publishes the attachment.
 ///
 /// The body is `application/offset+octet-stream` of any length, and continues at `Upload-Offset`. An upload expires a day after its last bytes.
-#[utoipa::path(patch, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "Its UUID.")),
+#[utoipa::path(patch, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
     responses(
         (status = 204, description = "The bytes up to `Upload-Offset` are durable."),
-        (status = 409, description = "The upload continues at another offset."),
+        (status = 409, description = "`Upload-Offset` does not match the upload's current offset."),
         (status = 412, description = "`Tus-Resumable` is not 1.0.0."),
-        (status = 415, description = "The body has another type."),
+        (status = 415, description = "The body has the wrong media type."),
         (status = 507, description = "The hub's disk is full; resume later.")
     )
 )]
@@ -94,16 +97,16 @@ async fn append(State(routes): Service, caller: Caller, Path(id): Path<String>, 
 }
 
 /// Deletes an unfinished upload.
-#[utoipa::path(delete, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "Its UUID.")),
-    responses((status = 204, description = "It is gone."), (status = 412, description = "`Tus-Resumable` is not 1.0.0."))
+#[utoipa::path(delete, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
+    responses((status = 204, description = "The upload was deleted."), (status = 412, description = "`Tus-Resumable` is not 1.0.0."))
 )]
 async fn terminate(State(routes): Service, caller: Caller, Path(id): Path<String>, request: Request) -> Reply {
     versioned(routes.serve(caller, id, Method::DELETE, request).await)
 }
 
-/// For clients that cannot send `PATCH` or `DELETE`, and name it in `X-HTTP-Method-Override`.
-#[utoipa::path(post, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "Its UUID.")),
-    responses((status = 204, description = "As for that method."), (status = 412, description = "`Tus-Resumable` is not 1.0.0."))
+/// Runs the method named in `X-HTTP-Method-Override`, for clients that cannot send `PATCH` or `DELETE`.
+#[utoipa::path(post, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
+    responses((status = 204, description = "The response of the named method."), (status = 412, description = "`Tus-Resumable` is not 1.0.0."))
 )]
 async fn tunnel(State(routes): Service, caller: Caller, Path(id): Path<String>, request: Request) -> Reply {
     let method = text(request.headers(), "x-http-method-override").parse().unwrap_or(Method::POST);
@@ -182,7 +185,7 @@ impl AttachmentRoutes {
         })
     }
 
-    /// A tus client takes the last offset for success, so it is told that only once the manifest is published or on hold.
+    /// Publishes an upload that has all its bytes. A tus client treats the final offset as success, so this must happen first.
     async fn finish_if_complete(
         self: Arc<Self>,
         caller: Caller,
@@ -191,11 +194,11 @@ impl AttachmentRoutes {
         if upload.offset < upload.size {
             return Ok((upload, None));
         }
-        // One request may last for hours, in which the account may have lost its rights.
+        // Check the account again: it may have lost its permissions during a request that lasted hours.
         let account = self.accounts.snapshot().get(&caller.id).filter(|account| account.is_enabled()).cloned();
         let account = account.ok_or_else(|| HttpError::forbidden("The account is disabled."))?;
         let by = uploader(&account)?;
-        // In a task, so that the access log has it also if the client leaves.
+        // Spawn a task, so that the access log is written even if the client disconnects.
         let finishing = tokio::spawn(async move {
             let answer = self.attachments.uploads().finish(by, &upload.id, Finish::default()).await?;
             let record = || {
@@ -206,7 +209,7 @@ impl AttachmentRoutes {
             if !upload.is_finished
                 && let Err(error) = block_in_place(record)
             {
-                tracing::error!(%error, "the access log lacks a published attachment");
+                tracing::error!(%error, "cannot record a published attachment in the access log");
             }
             Ok::<_, ServiceError>(answer)
         });
@@ -215,7 +218,7 @@ impl AttachmentRoutes {
     }
 }
 
-/// Nobody can review gigabytes in a queue, so contributing is not enough.
+/// Requires the publish permission. Contributions are not accepted, because nobody can review gigabytes in a queue.
 fn uploader(account: &Account) -> Result<Uploader, HttpError> {
     if !(account.publishes && account.kind.is_own()) {
         let message = "Only an account of the hub's own organisation with the right to publish may upload attachments.";
@@ -241,7 +244,6 @@ fn byte_count(headers: &HeaderMap, name: &str) -> Result<u64, HttpError> {
         .ok_or_else(|| HttpError::bad_request(format!("The header {name} must be a number of bytes.")))
 }
 
-/// The headers that say how far an upload is.
 fn position(upload: &Upload) -> HeaderMap {
     let mut headers = HeaderMap::new();
     headers.insert(OFFSET, HeaderValue::from(upload.offset));
@@ -272,7 +274,7 @@ fn outcome(upload: &Upload, answer: Option<PublishAnswer>) -> Value {
     })
 }
 
-/// The own organisation may know what it has to wait for.
+/// Maps an upload error to HTTP. Uploaders belong to the hub's own organisation, so they may see why the hub is busy.
 fn refusal(error: ServiceError) -> HttpError {
     match error.kind {
         ErrorKind::Busy => HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error.message),

@@ -1,4 +1,4 @@
-//! Content between two hubs.
+//! Tests fetching content from another hub.
 
 use super::*;
 
@@ -82,7 +82,7 @@ mod slow {
         let sample = origin.add(sample).await;
         receiver.until_known(&sample).await;
         let red = origin.add(red).await;
-        // A delivery that overtakes its leaf is repeated by the clock.
+        // Advance the clock, which retries a delivery that arrived before its leaf.
         until("the manifest is delivered", || {
             pair.at.pass(1);
             receiver.state(&red).is_some()

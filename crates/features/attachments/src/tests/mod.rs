@@ -120,7 +120,7 @@ impl Deref for Side {
 }
 
 impl Side {
-    /// Without its background work.
+    /// Creates the service without starting its background tasks.
     fn new(hub: &Services, config: &AttachmentsConfig, data_dir: &Path) -> Self {
         let log = hub.log.clone();
         let policy = hub.policy.clone();
@@ -147,7 +147,7 @@ impl Side {
         }
     }
 
-    /// Of a person who is cleared for TLP:RED.
+    /// Returns the reader of a person who is cleared for TLP:RED.
     fn reader(&self) -> Reader<'_> {
         let account = AccountId::of_connector("a test");
         let client = Client { cleared: true, ..Client::new(ClientKind::Person) };

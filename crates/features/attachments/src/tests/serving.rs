@@ -1,4 +1,4 @@
-//! Whom the origin serves.
+//! Tests which hubs the origin serves.
 
 use cresset_hub::state::orders;
 use cresset_network::{AttachmentPiece, AttachmentSource, Refusal};

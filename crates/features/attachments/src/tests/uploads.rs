@@ -1,4 +1,4 @@
-//! Uploads, and what becomes of their manifests at their own hub.
+//! Tests uploads and the publication of their manifests.
 
 use aws_lc_rs::digest::{SHA256, digest};
 use cresset_hub::access::{Output, Query, Term};
@@ -85,7 +85,7 @@ async fn a_refused_append_changes_nothing_and_an_interrupted_one_keeps_what_came
     assert_eq!(kind_of(uploads.finish(OPERATOR, &id, Finish::default()).await), Some(ErrorKind::Invalid));
     assert_eq!(kind_of(uploads.resume(Uploader::Operator(Some(7)), &id).await), Some(ErrorKind::NotFound));
 
-    // A client that comes back takes the upload from its own dead connection.
+    // A reconnecting client takes over the upload from its stalled connection.
     let (sent, is_sent) = tokio::sync::oneshot::channel();
     let stalls = futures::stream::once(async move {
         sent.send(()).unwrap();
@@ -120,7 +120,7 @@ async fn slow_uploads_of_accounts_do_not_keep_an_operator_waiting() {
         tokio::spawn(async move { uploads.append(by, &id, 0, stalls).await });
         is_asked.await.unwrap();
     }
-    // Less than the time after which those are given up.
+    // The timeout is shorter than the idle limit that would end the stalled uploads.
     let id = tokio::time::timeout(Duration::from_secs(45), side.add(new_upload(5))).await.unwrap();
     assert_eq!(side.state(&id), Some(Availability::Here));
     side.uploads().stop.cancel();

@@ -29,14 +29,14 @@ use self::session::{Body, End, Session};
 use crate::context::Context;
 use crate::directory::Kind;
 
-/// Unfinished uploads of one uploader, and of all.
+/// Maximum number of unfinished uploads per uploader, and in total.
 const PER_UPLOADER_MAX: usize = 32;
 const UPLOADS_MAX: usize = 256;
-/// Appends of accounts that receive at a time. Each holds about 5 MiB. Operators do not wait behind them: a slow link may take days.
+/// Maximum concurrent appends by accounts, at about 5 MiB each. Operators are exempt, because a slow upload may take days.
 pub(crate) const RECEIVING_MAX: usize = 8;
 const FINGERPRINT_BYTES_MAX: usize = 256;
 
-/// The one request that works on an upload.
+/// Exclusive access to an upload for one request.
 struct Turn {
     slot: Arc<Slot>,
     session: OwnedMutexGuard<Option<Session>>,
@@ -53,7 +53,7 @@ pub struct Uploads {
     /// Held while an upload is begun or deleted, so that its file and its entry change together.
     changing: Mutex<()>,
     receiving: Semaphore,
-    /// Cancelled when the hub stops.
+    /// Cancelled when the hub shuts down.
     pub(crate) stop: CancellationToken,
 }
 
@@ -70,21 +70,22 @@ impl Uploads {
         block_in_place(|| self.try_out(by, new_id()?, new, &query))
     }
 
-    /// Reserves the room for a file. It refuses what could not be released now, and what no hub would get the key of.
+    /// Starts an upload and reserves its disk space. Fails if it could not be released now, or if no hub would get the key.
     pub async fn begin(self: &Arc<Self>, by: Uploader, new: NewUpload) -> Result<Upload, ServiceError> {
         let id = block_in_place(|| self.reserve(by, new))?;
         self.resume(by, &id).await
     }
 
-    /// The state of an upload. It interrupts an append that is under way, because its client has evidently given that up.
+    /// Returns the state of an upload. Interrupts a running append, which the client has evidently abandoned.
     ///
-    /// Having all bytes does not finish an upload: if a client asks about such a one, call [`Self::finish`].
+    /// An upload that has all its bytes is not finished automatically: call [`Self::finish`].
     pub async fn resume(self: &Arc<Self>, by: Uploader, id: &ObjectUuid) -> Result<Upload, ServiceError> {
         let mut turn = self.take_turn(by, id).await?;
         block_in_place(|| self.state(&mut turn))
     }
 
-    /// [`NewUpload::tus_metadata`] of an unfinished upload. It may name a person, so it ends with the upload's key: a withdrawal finds only the manifest.
+    /// Returns [`NewUpload::tus_metadata`] of an unfinished upload. The metadata may name a person, and a withdrawal erases only
+    /// the manifest, so it is destroyed with the upload's key.
     pub(crate) fn tus_metadata(&self, by: Uploader, id: &ObjectUuid) -> Result<Option<String>, ServiceError> {
         block_in_place(|| {
             let slot = self.slot(by, id)?;
@@ -92,9 +93,9 @@ impl Uploads {
         })
     }
 
-    /// Adds the bytes of a body at the offset where the upload ends. All that it reports is durable.
+    /// Appends `body` at `offset`, which must be the upload's current end. All bytes up to the returned offset are durable.
     ///
-    /// Pieces and bodies may have any size. It interrupts an earlier append, and keeps what has arrived if the caller is dropped.
+    /// Pieces and bodies may have any size. Interrupts an earlier append. Received bytes are kept if the caller is dropped.
     pub async fn append<E: 'static>(
         self: &Arc<Self>,
         by: Uploader,
@@ -118,9 +119,9 @@ impl Uploads {
         .await
     }
 
-    /// The manifest of anybody's complete upload, for checking the plan that a second person approves. It has the key, and is never served.
+    /// Returns the manifest of any user's complete upload, to check a plan under approval. It contains the key: never serve it.
     ///
-    /// `sha256` is that of the file which this person has seen.
+    /// `sha256` is the digest of the file that the approver reviewed.
     pub async fn document_to_approve(self: &Arc<Self>, id: &ObjectUuid, sha256: &str) -> Result<Vec<u8>, ServiceError> {
         let slot = block_in_place(|| self.register.get(id))?.ok_or_else(gone)?;
         let session = slot.session.clone().lock_owned().await;
@@ -136,10 +137,10 @@ impl Uploads {
         Ok(document(&manifest, key))
     }
 
-    /// Publishes the manifest of a complete upload, or puts it on hold. Asking again gives the same answer until the upload expires.
+    /// Publishes the manifest of a complete upload, or puts it on hold. Idempotent until the upload expires.
     ///
-    /// After a refusal the upload stays, and can be finished later. If the hub was restarted during the upload, this reads the whole file;
-    /// it goes on if the caller is dropped.
+    /// If publishing is rejected, the upload is kept and can be finished later. After a restart during the upload, this rereads the
+    /// whole file. The work continues if the caller is dropped.
     pub async fn finish(
         self: &Arc<Self>,
         by: Uploader,
@@ -153,14 +154,15 @@ impl Uploads {
     pub async fn cancel(self: &Arc<Self>, by: Uploader, id: &ObjectUuid) -> Result<(), ServiceError> {
         self.with_turn(by, id, |uploads, turn| match turn.slot.entry().answer {
             Some(_) => {
-                Err(ServiceError::usage("the upload is finished").hint("`cresset withdraw` takes the attachment back"))
+                Err(ServiceError::usage("the upload is finished")
+                    .hint("use `cresset withdraw` to withdraw the attachment"))
             }
             None => uploads.discard(&turn.slot.id),
         })
         .await
     }
 
-    /// Deletes the uploads that have expired, and files that a crash has left without one. It blocks.
+    /// Deletes expired uploads, and upload files orphaned by a crash. Blocks.
     pub(crate) fn tidy(&self) -> Result<(), ServiceError> {
         let now = self.context.log.now();
         for slot in self.register.all()? {
@@ -179,7 +181,7 @@ impl Uploads {
         Ok(())
     }
 
-    /// Destroys the entry of an upload with its key, and its file unless that may have been published. It blocks.
+    /// Destroys an upload's entry and key, and deletes its file unless it may have been published. Blocks.
     pub(crate) fn discard(&self, id: &ObjectUuid) -> Result<(), ServiceError> {
         let _changing = self.changing.lock();
         self.register.remove(id)?;
@@ -189,7 +191,7 @@ impl Uploads {
         Ok(())
     }
 
-    /// Plans a manifest whose content is not known yet.
+    /// Plans the release with placeholder digests and key, before the content is known.
     fn try_out(
         &self,
         by: Uploader,
@@ -207,7 +209,7 @@ impl Uploads {
             return Err(ServiceError::usage("a dry run uploads nothing"));
         }
         if new.fingerprint.as_ref().is_some_and(|fingerprint| fingerprint.len() > FINGERPRINT_BYTES_MAX) {
-            return Err(ServiceError::usage(format!("a fingerprint has {FINGERPRINT_BYTES_MAX} bytes at most")));
+            return Err(ServiceError::usage(format!("a fingerprint must not exceed {FINGERPRINT_BYTES_MAX} bytes")));
         }
         let id = new_id()?;
         let uploader = by.name();
@@ -249,14 +251,14 @@ impl Uploads {
         let interrupt = self.stop.child_token();
         std::mem::replace(&mut *slot.interrupt.lock(), interrupt.clone()).cancel();
         let session = slot.session.clone().lock_owned().await;
-        // It may have ended while this waited.
+        // The upload may have expired or been deleted while waiting for the lock.
         if block_in_place(find)?.entry().expires <= self.context.log.now().0 {
             return Err(gone());
         }
         Ok(Turn { slot, session, interrupt })
     }
 
-    /// Runs blocking work on an upload to its end, also if the caller is dropped.
+    /// Locks an upload and runs blocking work on it to completion, even if the caller is dropped.
     async fn with_turn<T: Send + 'static>(
         self: &Arc<Self>,
         by: Uploader,
@@ -323,7 +325,6 @@ impl Uploads {
         }
     }
 
-    /// The manifest of a complete upload.
     fn manifest(&self, turn: &mut Turn) -> Result<(Manifest, Secret), ServiceError> {
         let Upload { id, size, offset, is_finished, .. } = self.state(turn)?;
         if is_finished {
@@ -347,8 +348,9 @@ impl Uploads {
         let (manifest, Secret { key, upload }) = self.manifest(turn)?;
         if finish.sha256.as_ref().is_some_and(|expected| !expected.eq_ignore_ascii_case(&manifest.sha256)) {
             self.discard(&manifest.id)?;
-            let error =
-                ServiceError::integrity("the uploaded content has another SHA-256 than the file, and was deleted");
+            let error = ServiceError::integrity(
+                "the SHA-256 of the uploaded content does not match the file, so the upload was deleted",
+            );
             return Err(error.hint("the file may have changed during the upload; add it again"));
         }
         let publisher = &self.context.publisher;
@@ -361,7 +363,7 @@ impl Uploads {
                 Some(Claim { organisation, object, media_type: ATTACHMENT_MEDIA_TYPE, version })
             }
         };
-        // A hub may ask for the content the moment that it has the manifest.
+        // Complete the file before publishing, because a peer may request the content as soon as it has the manifest.
         let prepare = || {
             self.context.directory.complete(&item)?;
             claim.iter().try_for_each(|claim| publisher.claim(claim))

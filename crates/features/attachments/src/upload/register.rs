@@ -1,7 +1,6 @@
-//! The uploads of a hub in its database. Every call blocks.
+//! The database records of uploads. All calls block.
 //!
-//! Key and description of an upload are the document of a queue entry, which has a data key of its own. That is destroyed when the upload
-//! ends.
+//! An upload's key and description are stored as a queue document, whose data key is destroyed when the upload ends.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,28 +19,27 @@ use super::session::Session;
 
 /// How long an upload is kept after its last append.
 const KEPT_S: u64 = 86_400;
-/// Appends within this time do not move the expiry, which spares a write for each.
+/// The expiry is extended by at least this much or not at all, which avoids a write per append.
 const EXTENSION_MIN_S: u64 = 600;
 
-/// What is known of an upload without its key.
+/// The non-secret part of an upload's record.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Entry {
     id: [u8; 16],
     pub(super) uploader: String,
     pub(super) size: u64,
     pub(super) expires: u64,
-    /// The answer of a finished upload, for a caller who asks again.
+    /// The publish result of a finished upload, kept for repeated requests.
     pub(super) answer: Option<PublishAnswer>,
 }
 
-/// The document of an unfinished upload.
+/// The content key and description of an unfinished upload.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Secret {
     pub(super) key: [u8; 32],
     pub(super) upload: NewUpload,
 }
 
-/// One upload.
 pub(super) struct Slot {
     pub(super) id: ObjectUuid,
     number: QueueNumber,
@@ -100,12 +98,11 @@ impl Register {
         })
     }
 
-    /// `None` if the upload has ended, also where a restore has brought its entry back.
+    /// Returns `None` if the upload has ended, even if a restore has brought its entry back.
     pub(super) fn secret(&self, slot: &Slot) -> Result<Option<Secret>, ServiceError> {
         Ok(self.queue.document(slot.number)?.and_then(|document| serde_json::from_slice(&document).ok()))
     }
 
-    /// Keeps an upload for another day.
     pub(super) fn extend(&self, slot: &Slot, now: UnixSeconds) -> Result<(), ServiceError> {
         let entry = Entry { expires: now.0 + KEPT_S, ..slot.entry() };
         if entry.expires < slot.entry().expires + EXTENSION_MIN_S {
@@ -114,7 +111,7 @@ impl Register {
         self.replace(slot, entry, |entry| Ok(self.queue.update(slot.number, entry)?))
     }
 
-    /// Destroys the key of an upload whose manifest now has it.
+    /// Marks an upload as finished and destroys its copy of the key, which is now in the manifest.
     pub(super) fn close(&self, slot: &Slot, answer: PublishAnswer) -> Result<(), ServiceError> {
         let entry = Entry { answer: Some(answer), ..slot.entry() };
         self.replace(slot, entry, |entry| Ok(self.queue.close(slot.number, entry)?))
@@ -132,7 +129,6 @@ impl Register {
         })
     }
 
-    /// Changes an entry, unless it was removed meanwhile.
     fn replace(
         &self,
         slot: &Slot,

@@ -1,4 +1,4 @@
-//! What callers say about an upload, and what they are told.
+//! Request, status and error types for uploads.
 
 use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
@@ -7,7 +7,7 @@ use cresset_interop::attachment::Description;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde::{Deserialize, Serialize};
 
-/// Who uploads. Nobody else can see, continue or end the upload. The caller has checked that they may publish.
+/// The owner of an upload, who alone can see, continue or end it. The caller must check the publish permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Uploader {
     /// An operator, with the Unix user if it is known.
@@ -22,7 +22,6 @@ pub enum Uploader {
 }
 
 impl Uploader {
-    /// How an entry names them.
     pub(super) fn name(self) -> String {
         match self {
             Self::Operator(None) => "operator".to_owned(),
@@ -44,16 +43,15 @@ impl Uploader {
 pub struct NewUpload {
     /// The fields of its manifest. Title, name and media type are required.
     pub description: Description,
-    /// Its bytes, from 1 to [`ATTACHMENT_BYTES_MAX`](crate::ATTACHMENT_BYTES_MAX).
+    /// The file size, from 1 to [`ATTACHMENT_BYTES_MAX`](crate::ATTACHMENT_BYTES_MAX) bytes.
     pub size: u64,
-    /// `label`, which is required, and `group`, `to`, `only`, `lane`, `hold_s`, `destroy_by`, `retention` and `derived_from`.
+    /// Publish options: `label` (required), `group`, `to`, `only`, `lane`, `hold_s`, `destroy_by`, `retention`, `derived_from`.
     ///
-    /// `plan_out` says that it will be finished with an approved plan, so that a rule which demands a second person does not refuse it.
+    /// Set `plan_out` if the upload will be finished with an approved plan, so that a two-person rule does not reject it.
     pub query: PublishQuery,
-    /// Whatever tells the client's file from others, such as a digest of its path and time. Beginning the same upload again with the same
-    /// fingerprint returns the unfinished one.
+    /// A client-chosen identifier of the file. Starting the same upload with the same fingerprint resumes the unfinished one.
     pub fingerprint: Option<String>,
-    /// The `Upload-Metadata` of a tus client as it was sent, which the protocol repeats to it.
+    /// The client's original `Upload-Metadata` header, which tus requires the server to echo.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tus_metadata: Option<String>,
 }
@@ -63,38 +61,38 @@ pub struct NewUpload {
 pub struct Upload {
     /// The UUID of the upload, and of the attachment that it becomes.
     pub id: ObjectUuid,
-    /// Bytes of the file.
+    /// The file size in bytes.
     pub size: u64,
     /// Bytes that are durable. The next append starts here.
     pub offset: u64,
-    /// When it is forgotten: about a day after its last append.
+    /// When the upload expires: about a day after its last append.
     pub expires: UnixSeconds,
-    /// Whether its manifest is published or on hold. Having all bytes does not finish it.
+    /// Whether the manifest is published or on hold. Receiving all bytes is not enough.
     pub is_finished: bool,
 }
 
-/// How an upload is finished.
+/// Options for finishing an upload.
 #[derive(Clone, Debug, Default)]
 pub struct Finish {
-    /// The SHA-256 that the client expects, in hexadecimal. If the content has another, the upload is deleted.
+    /// The SHA-256 that the client expects, in hexadecimal. On a mismatch the upload is deleted.
     pub sha256: Option<String>,
-    /// A plan file from [`Uploads::plan`](super::Uploads::plan). Exactly that is released, with its approvals.
+    /// A plan file from [`Uploads::plan`](super::Uploads::plan). The release follows this plan exactly and uses its approvals.
     pub plan: Option<Vec<u8>>,
 }
 
-/// Why an append did not take its whole body.
+/// An error from appending to an upload.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
-    /// It does not start where the upload ends, which is here. Nothing changed.
+    /// The append starts at the wrong offset. Contains the correct one. Nothing was changed.
     #[error("the upload continues at byte {0}")]
     Offset(u64),
-    /// It reaches beyond the size of the file, which is this. Nothing changed.
+    /// The body exceeds the announced file size. Contains that size. Nothing was changed.
     #[error("the upload was announced with {0} bytes, and more were sent")]
     TooLong(u64),
-    /// The body failed or stalled, another request took over, or the hub stops. What had arrived is durable, up to this offset.
+    /// The body failed or stalled, another request took over, or the hub is stopping. Contains the durable offset.
     #[error("the upload was interrupted at byte {0}")]
     Interrupted(u64),
-    /// Anything else. After a full disk, ask for the offset and go on from there.
+    /// Any other error. After a full disk, query the offset and resume from there.
     #[error(transparent)]
     Service(#[from] ServiceError),
 }
@@ -104,7 +102,9 @@ impl From<AppendError> for ServiceError {
         match error {
             AppendError::Service(error) => error,
             AppendError::TooLong(_) => Self::usage(error).hint("the file may have grown; add it again"),
-            AppendError::Offset(_) | AppendError::Interrupted(_) => Self::not_yet(error).hint("resume it from there"),
+            AppendError::Offset(_) | AppendError::Interrupted(_) => {
+                Self::not_yet(error).hint("resume the upload from that offset")
+            }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The content of one upload: takes bytes in pieces of any size, and stores only ciphertext.
+//! Receives the content of one upload in pieces of any size, and stores only ciphertext.
 
 use std::io;
 use std::sync::Arc;
@@ -20,13 +20,12 @@ use crate::file::ContentFile;
 use crate::workers::Job;
 use crate::writer::{ChunkWriter, WriteError};
 
-/// A client that sends nothing for so long is gone.
+/// An append is interrupted if the client sends nothing for this long.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// The pieces of an append; `None` where its body failed.
+/// The request body of an append. A `None` item is a read error.
 pub(super) type Body = BoxStream<'static, Option<Bytes>>;
 
-/// How a body ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum End {
     Complete,
@@ -40,15 +39,14 @@ pub(super) struct Session {
     pub(super) item: Item,
     file: Arc<ContentFile>,
     cipher: Arc<Cipher>,
-    /// Complete chunks.
     chunks: u32,
     tail: Tail,
-    /// SHA-256 of those chunks. Its state cannot be stored, so after a restart they are read again at the end.
+    /// The running SHA-256 of the complete chunks. It cannot be persisted, so after a restart the file is rehashed at the end.
     hash: Option<Hash>,
 }
 
 impl Session {
-    /// Finds out what is durable. It blocks.
+    /// Opens the upload and recovers its durable content. Blocks.
     pub(super) fn open(directory: Arc<Directory>, item: Item, key: &ContentKey) -> io::Result<Self> {
         let file = Arc::new(directory.open(&item)?);
         let cipher = Arc::new(Cipher::new(key, item.id, file.layout)?);
@@ -71,7 +69,7 @@ impl Session {
         self.file.layout.bytes_before(self.chunks) + self.tail.bytes as u64
     }
 
-    /// Stores a body durably as far as it comes; nothing of one that is too long.
+    /// Durably stores as much of `body` as arrives. A body that is too long is discarded entirely.
     pub(super) async fn append(&mut self, body: Body, interrupt: &CancellationToken) -> io::Result<End> {
         block_in_place(|| self.directory.check_margin())?;
         let mut pipeline = Pipeline {
@@ -101,7 +99,7 @@ impl Session {
         Ok(end)
     }
 
-    /// Passes complete chunks on, and returns what is left as a buffer.
+    /// Pushes complete chunks into `pipeline`, and returns the remaining bytes.
     async fn receive(
         &mut self,
         mut body: Body,
@@ -139,7 +137,7 @@ impl Session {
         Ok((end, buffer))
     }
 
-    /// The end of a chunk behind what earlier appends brought of it.
+    /// Prepends the bytes that earlier appends stored for chunk `number`, if any.
     fn joined(&self, number: u32, end: Vec<u8>) -> io::Result<Vec<u8>> {
         if number != self.chunks || self.tail.bytes == 0 {
             return Ok(end);
@@ -149,7 +147,7 @@ impl Session {
         Ok(chunk)
     }
 
-    /// SHA-256 and chunk root of complete content. It blocks, after a restart for as long as it takes to read the file.
+    /// Returns the SHA-256 and chunk root of the complete content. Blocks, and rereads the whole file after a restart.
     pub(super) fn digests(&mut self, stop: &CancellationToken) -> io::Result<(String, [u8; 32])> {
         let hash = self.hash.take().map_or_else(|| self.hash_again(stop), Ok)?;
         let sha256 = HEXLOWER.encode(self.hash.insert(hash).clone().finish().as_ref());
@@ -209,7 +207,7 @@ impl Pipeline {
         Ok(Some(chunk))
     }
 
-    /// Writes the chunk that precedes the one with this number.
+    /// Encrypts and writes `chunk` as number `following - 1`.
     async fn write(&mut self, chunk: Option<Vec<u8>>, following: u32) -> io::Result<()> {
         let Some(mut chunk) = chunk else { return Ok(()) };
         let cipher = self.cipher.clone();

@@ -1,6 +1,6 @@
 //! The incomplete last chunk of an upload. Every call blocks.
 //!
-//! Each append adds one encrypted fragment behind its length. Nothing is rewritten, so a crash cannot take acknowledged bytes.
+//! Each append adds one length-prefixed encrypted fragment. Nothing is rewritten, so a crash cannot lose acknowledged bytes.
 
 use std::fs::File;
 use std::io;
@@ -14,13 +14,13 @@ pub(super) struct Tail {
     path: PathBuf,
     /// Offset of the chunk in the content.
     start: u64,
-    /// Content in its fragments, and their length on disk.
+    /// Plaintext bytes in the fragments. `length` is their size on disk.
     pub(super) bytes: usize,
     length: u64,
 }
 
 impl Tail {
-    /// The fragments of the chunk at an offset. Those of an earlier chunk, and one that a crash has torn, are dropped.
+    /// Loads the fragments of the chunk at offset `start`, discarding those of an earlier chunk and any torn by a crash.
     pub(super) fn load(path: PathBuf, start: u64, cipher: &Cipher) -> io::Result<Self> {
         let mut tail = Self { path, start, bytes: 0, length: 0 };
         let (buffer, length) = tail.decrypt(cipher)?;
@@ -36,7 +36,6 @@ impl Tail {
         Ok(tail)
     }
 
-    /// Its content, as a [`chunks::buffer`].
     pub(super) fn read(&self, cipher: &Cipher) -> io::Result<Vec<u8>> {
         let (buffer, _) = self.decrypt(cipher)?;
         if buffer.len() - NONCE_BYTES != self.bytes {
@@ -64,7 +63,7 @@ impl Tail {
         Ok(())
     }
 
-    /// Starts the chunk at a later offset, once those before it are synced.
+    /// Resets the tail for the chunk at offset `start`. All earlier chunks must be synced.
     pub(super) fn restart(&mut self, start: u64) -> io::Result<()> {
         (self.start, self.bytes, self.length) = (start, 0, 0);
         file::remove(&self.path).map(drop)
