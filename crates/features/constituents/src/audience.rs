@@ -1,4 +1,4 @@
-//! Whom an object concerns.
+//! Finds the constituents whose assets an object mentions.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::reason::Reason;
 use crate::service::Concerns;
 use crate::views::{Reasons, Views};
 
-/// The enabled accounts that an object concerns: the most pressing first, then by organisation.
+/// The enabled accounts that an object concerns, sorted by severity and then by organisation.
 pub struct Audience {
     /// The object.
     pub object: ObjectHead,
@@ -23,35 +23,35 @@ pub struct Audience {
     exploited: Arc<Catalogue>,
 }
 
-/// One of them.
+/// One account that an object concerns.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Constituent {
     /// The id of the account.
     pub account: String,
-    /// Its name.
+    /// The account's name.
     pub name: String,
     /// The name of its organisation.
     pub organisation: String,
     /// Its contact address.
     pub email: Option<String>,
-    /// How much of the reasons it gets itself.
+    /// How many of the reasons the account may read itself.
     pub readable: Readable,
-    /// Why the object concerns it.
+    /// Why the object concerns the account.
     pub reasons: Vec<Reason>,
 }
 
 impl Audience {
-    /// How many accounts it concerns.
+    /// The number of accounts concerned.
     pub fn count(&self) -> usize {
         self.rows.len()
     }
 
-    /// How many of them may read none of it.
+    /// The number of concerned accounts that may read none of the reasons.
     pub fn excluded(&self) -> usize {
         self.rows.iter().filter(|(.., readable)| *readable == Readable::Nothing).count()
     }
 
-    /// Those at some positions.
+    /// Returns the accounts in the given index range.
     pub fn constituents(&self, positions: Range<usize>) -> impl Iterator<Item = Constituent> {
         self.rows.iter().take(positions.end).skip(positions.start).map(|(account, reasons, readable)| Constituent {
             account: account.id.to_string(),
@@ -65,7 +65,7 @@ impl Audience {
 }
 
 impl Concerns {
-    /// Whom an object concerns, by what an operator's reader sees of it. `None` if that is nothing, or only TLP:RED.
+    /// Finds the accounts that an object concerns, using an operator's reader. `None` if it is hidden or entirely TLP:RED.
     pub fn audience(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<Audience>, StoreError> {
         let Some(handle) = reader.current(id)? else { return Ok(None) };
         let Some(object) = self.head(reader, &handle)? else { return Ok(None) };

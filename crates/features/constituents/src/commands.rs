@@ -11,7 +11,7 @@ use crate::control::{AudienceAnswer, ConcernsAnswer};
 use crate::item::{ObjectHead, Readable};
 use crate::reason::Reason;
 
-/// Accounts that text shows unless `--limit` says otherwise, and reasons of each; `--json` has all.
+/// Default number of accounts in text output, and of reasons per account. `--json` shows all.
 const ACCOUNTS_SHOWN: usize = 50;
 const REASONS_SHOWN: usize = 10;
 
@@ -83,7 +83,7 @@ fn objects(answer: &ConcernsAnswer) -> String {
         text += &format!("\n{}{}\n{}", heading(&item.object), remark(item.readable), reasons(&item.reasons));
     }
     if answer.found.more {
-        text += &format!("\nThere are older ones: add --cursor {}\n", answer.found.cursor);
+        text += &format!("\nTo see older objects, add --cursor {}\n", answer.found.cursor);
     }
     text
 }
@@ -109,7 +109,7 @@ fn reasons(reasons: &[Reason]) -> String {
         }
     }
     if reasons.len() > REASONS_SHOWN {
-        text += &format!("  and {} more: --json has all\n", reasons.len() - REASONS_SHOWN);
+        text += &format!("  and {} more: use --json to see all\n", reasons.len() - REASONS_SHOWN);
     }
     text
 }

@@ -20,22 +20,17 @@ use crate::service::Concerns;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AudienceQuery {
-    /// Leave out so many accounts.
     pub(crate) offset: Option<usize>,
-    /// At most this many accounts; all if absent.
     pub(crate) limit: Option<usize>,
 }
 
-/// Whom an object concerns.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct AudienceAnswer {
-    /// The object.
     pub(crate) object: ObjectHead,
-    /// How many enabled accounts it concerns.
     pub(crate) total: usize,
-    /// How many of them may read none of it.
+    /// The number of concerned accounts that may read none of the reasons.
     pub(crate) excluded: usize,
-    /// Those that were asked for, the most pressing first.
+    /// The requested page, most severe first.
     pub(crate) constituents: Vec<Constituent>,
 }
 
@@ -43,31 +38,26 @@ pub(crate) struct AudienceAnswer {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ConcernsQuery {
-    /// The id of an account, or a name that only one has.
+    /// The id or unique name of an account.
     pub(crate) account: String,
-    /// Nothing that was stored earlier, in POSIX seconds.
+    /// Earliest storage time, in POSIX seconds.
     pub(crate) since: Option<u64>,
-    /// That of an earlier answer.
+    /// The cursor from the previous response.
     pub(crate) cursor: Option<String>,
-    /// At most this many objects.
     pub(crate) limit: Option<usize>,
 }
 
-/// What concerns an account, newest first.
+/// The objects that concern an account, newest first.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ConcernsAnswer {
-    /// The id of the account.
     pub(crate) account: String,
-    /// The name of its organisation.
     pub(crate) organisation: String,
-    /// How many assets that has.
+    /// The number of the organisation's registered assets.
     pub(crate) assets: usize,
-    /// The objects.
     #[serde(flatten)]
     pub(crate) found: Items,
 }
 
-/// Objects of an answer, unless the question says otherwise.
 const OBJECTS: usize = 20;
 
 pub(crate) fn routes(concerns: Arc<Concerns>) -> Router {
@@ -84,7 +74,8 @@ async fn of_object(
 ) -> Answer<AudienceAnswer> {
     let AudienceQuery { offset, limit } = query;
     let uuid = ObjectUuid::parse_hyphenated(&uuid.to_lowercase()).map_err(|_| {
-        ServiceError::usage("that is not the UUID of an object").hint("`cresset list` and `cresset search` show them")
+        ServiceError::usage("invalid object id: expected a UUID")
+            .hint("`cresset list` and `cresset search` show the UUIDs")
     })?;
     let answer = blocking(move || {
         let audience = concerns.audience(&concerns.operator(), &uuid)?.ok_or_else(|| {

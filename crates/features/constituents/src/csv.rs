@@ -1,4 +1,4 @@
-//! Answers as CSV, with one row for each reason.
+//! CSV exports, with one row per reason.
 
 use cresset_hub::text::time;
 use cresset_interop::spreadsheet::quote;
@@ -9,7 +9,7 @@ use crate::reason::Reason;
 
 const REASON_COLUMNS: &str = "status,value,asset,detail,time,vulnerabilities,exploited,fixes,exercise";
 
-/// What concerns one account. With `is_for_operator`, a column says whether the account may read it.
+/// Renders the objects that concern one account. `is_for_operator` adds the `may_read` column.
 pub fn items_csv(items: &[Item], is_for_operator: bool) -> String {
     let may_read = if is_for_operator { "may_read," } else { "" };
     let mut text = format!("stored,object,title,format,tlp,from,{may_read}{REASON_COLUMNS}\r\n");
@@ -23,7 +23,7 @@ pub fn items_csv(items: &[Item], is_for_operator: bool) -> String {
     text
 }
 
-/// Whom an object concerns.
+/// Renders the accounts that an object concerns.
 pub fn audience_csv(audience: &Audience) -> String {
     // The byte order mark tells spreadsheets that names are in UTF-8.
     let mut text = format!("\u{feff}organisation,name,account,email,may_read,tlp,{REASON_COLUMNS}\r\n");

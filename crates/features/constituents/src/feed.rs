@@ -1,4 +1,4 @@
-//! What concerns one account, found by the index, so that a new account sees the past.
+//! Lists the objects that concern one account. They are found through the index, so a new account also sees older objects.
 
 use std::collections::BTreeMap;
 
@@ -20,44 +20,41 @@ use crate::advisory::Name;
 use crate::item::Item;
 use crate::service::Concerns;
 
-/// Objects of one page.
+/// Maximum number of objects per page.
 pub const ITEMS_MAX: usize = 1_000;
-/// A page also ends with the object that takes it beyond so many reasons.
+/// A page also ends once it contains this many reasons.
 const REASONS_MAX: usize = 50_000;
-/// Changes that are read at a time.
 const CHANGES: usize = 256;
-/// How long before its entry in the change feed a version may have got its time.
+/// Maximum delay between a version's storage timestamp and its entry in the change feed.
 const COMMIT_DELAY_MAX_S: u64 = 3_600;
-/// The cursor before everything.
 const START: &str = "start";
 
-/// Which page is wanted.
+/// Selects a page of results.
 #[derive(Clone, Debug, Default)]
 pub struct Selection {
-    /// Nothing that was stored earlier, in POSIX seconds.
+    /// Earliest storage time, in POSIX seconds.
     pub since: u64,
-    /// That of an earlier page in the same order.
+    /// The cursor from the previous page, which must have used the same sort order.
     pub cursor: Option<String>,
-    /// Objects, from 1 to [`ITEMS_MAX`].
+    /// The page size, from 1 to [`ITEMS_MAX`].
     pub limit: usize,
 }
 
-/// A page of what concerns an account. Hidden objects and units affect none of its fields.
+/// A page of the objects that concern an account. No field depends on hidden objects or units.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Concerns)]
 pub struct Items {
     /// The objects.
     pub items: Vec<Item>,
-    /// Where to continue, now or later.
+    /// The cursor for the next request, which can be sent now or later.
     pub cursor: String,
-    /// Whether there are more already.
+    /// Whether another page is available now.
     pub more: bool,
 }
 
-/// By the time of storing, and UUID.
+/// Objects keyed by storage time and UUID.
 type Candidates = BTreeMap<(u64, ObjectUuid), ObjectHandle>;
 
-/// Fills a page.
 struct Filler {
     page: Items,
     room: usize,
@@ -73,7 +70,7 @@ impl Filler {
         Ok(Self { page: Items { items: Vec::new(), cursor, more: false }, room: selection.limit, reasons: 0 })
     }
 
-    /// Whether there was room for it.
+    /// Adds an item. Returns `false` if the page is full.
     fn add(&mut self, item: Item, cursor: String) -> bool {
         self.page.more = self.page.items.len() >= self.room || self.reasons >= REASONS_MAX;
         if !self.page.more {
@@ -86,7 +83,7 @@ impl Filler {
 }
 
 impl Concerns {
-    /// For people: the newest objects first. `reader` is the account's own or an operator's.
+    /// Lists the newest objects first, for display. `reader` is the account's own or an operator's.
     pub fn newest(&self, reader: &Reader<'_>, account: &Account, selection: &Selection) -> Result<Items, ServiceError> {
         let mut filler = Filler::new(selection)?;
         let before = split(selection)?.map(|(time, id)| ObjectUuid::parse_hyphenated(id).map(|id| (time, id)));
@@ -103,7 +100,7 @@ impl Concerns {
         Ok(filler.page)
     }
 
-    /// For programs: in the order in which this hub stored the objects, so that the last cursor gets what comes later.
+    /// Lists objects in storage order, so that a program can poll with the last cursor for new ones.
     pub fn oldest(&self, reader: &Reader<'_>, account: &Account, selection: &Selection) -> Result<Items, ServiceError> {
         let access = &self.access;
         let mut filler = Filler::new(selection)?;
@@ -114,7 +111,7 @@ impl Concerns {
         let since = selection.since.max(time.saturating_sub(COMMIT_DELAY_MAX_S));
         let mut waiting = candidates(reader, account, since, u64::MAX)?;
         let mut position = Cursor::START;
-        // Only the change feed has the order. It is read around the candidates, and skipped between them.
+        // Only the change feed records the storage order. Read it near each candidate, and skip the stretches in between.
         while let Some((first, _)) = waiting.keys().next().copied().filter(|_| !reader.is_cancelled()) {
             position = access.cursor_at(UnixSeconds(first))?.max(position);
             let page = access.feed(position, CHANGES).next_page()?;
@@ -141,7 +138,6 @@ impl Concerns {
     }
 }
 
-/// The time in the cursor, and the rest of it.
 fn split(selection: &Selection) -> Result<Option<(u64, &str)>, ServiceError> {
     let Some(cursor) = selection.cursor.as_deref().filter(|cursor| *cursor != START) else { return Ok(None) };
     let parts = cursor.split_once('.').and_then(|(time, rest)| Some((time.parse().ok()?, rest)));

@@ -31,7 +31,7 @@ use crate::{control, pages};
 
 const FEED_ITEMS: usize = 100;
 const PAGE_ITEMS: usize = 20;
-/// Reasons of one object on the page.
+/// Maximum number of reasons shown per object on the page.
 const PAGE_REASONS: usize = 200;
 const PAGE_POLICY: &str =
     "default-src 'none'; style-src 'self'; form-action 'none'; base-uri 'none'; frame-ancestors 'none'";
@@ -49,7 +49,7 @@ struct FeedOptions {
     /// `json`, the default, or `csv` with one row for each reason.
     #[param(value_type = Option<String>)]
     format: Option<Format>,
-    /// Leave out what the hub stored earlier: `2026-12-01`, `2026-12-01T08:00:00Z`, POSIX seconds, or an age such as `7d`.
+    /// Omit objects stored before this time: `2026-12-01`, `2026-12-01T08:00:00Z`, POSIX seconds, or an age such as `7d`.
     since: Option<String>,
     /// The `cursor` or `X-Next-Cursor` of an earlier response.
     cursor: Option<String>,
@@ -68,7 +68,7 @@ enum Format {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 struct PageOptions {
-    /// From the link to older objects.
+    /// The cursor from the page's link to older objects.
     cursor: Option<String>,
 }
 
@@ -84,12 +84,12 @@ struct Page {
 }
 
 impl ConstituentsGateway {
-    /// For a running hub.
+    /// Creates the feature for a running hub.
     pub fn new(context: &GatewayContext) -> Self {
         Self { concerns: Arc::new(Concerns::new(context)) }
     }
 
-    /// The description of its routes, without a running hub.
+    /// Returns the OpenAPI description of the routes. Needs no running hub.
     pub fn describe() -> OpenApi {
         routes().into_openapi()
     }
@@ -104,7 +104,7 @@ impl HubFeature for ConstituentsGateway {
         routes().with_state(self.concerns.clone())
     }
 
-    /// A browser asks for the key only after status 401.
+    /// Sends a 401 challenge to unauthenticated requests, so that a browser prompts for the API key.
     fn error_format(&self) -> Option<ErrorFormat> {
         let render: fn(&HttpError) -> Response = |error| match error.is_unauthenticated() {
             true => {
@@ -130,10 +130,10 @@ impl HubFeature for ConstituentsGateway {
     }
 }
 
-/// What concerns your organisation, oldest first.
+/// Lists the objects that concern your organisation, oldest first.
 ///
-/// The events, indicators and advisories that match the networks, domains and products which the hub's operator has registered for
-/// you, each with its reasons. A new version of an object comes again. `X-TLP` has the strictest label.
+/// These are the events, indicators and advisories that match the networks, domains and products which the hub's operator has
+/// registered for you, each with its reasons. An updated object is listed again. `X-TLP` has the strictest label.
 #[utoipa::path(
     get,
     path = "/feeds/mine",
@@ -143,8 +143,8 @@ impl HubFeature for ConstituentsGateway {
     responses((status = 200, description = "Empty if nothing matches, or if you have no assets.",
         content((Items = "application/json"), (String = "text/csv")),
         headers(
-            ("X-Next-Cursor" = String, description = "Where to continue, now or later."),
-            ("X-More" = bool, description = "Whether there is more already.")
+            ("X-Next-Cursor" = String, description = "The cursor for the next request, which can be sent now or later."),
+            ("X-More" = bool, description = "Whether another page is available now.")
         )
     ))
 )]
@@ -179,12 +179,12 @@ async fn feed(
     })
 }
 
-/// The same for a browser, newest first.
+/// Shows the objects that concern your organisation as a web page, newest first.
 ///
 /// The browser asks for a user name, which can be anything, and for a password, which is the API key.
 #[utoipa::path(get, path = "/feeds/mine/page", operation_id = "my_page", tag = "Constituents", params(PageOptions), responses(
     (status = 200, description = "A page without scripts.", content_type = "text/html", body = String),
-    (status = "default", description = "Why it was refused, as text for a browser.", content_type = "text/plain", body = String)
+    (status = "default", description = "The error, as plain text.", content_type = "text/plain", body = String)
 ))]
 async fn page(
     State(concerns): State<Arc<Concerns>>,
@@ -203,7 +203,7 @@ async fn page(
     let found = read_as(&access, caller, OUTPUT, read).await;
     pad_search(started).await;
     let found = found?;
-    // What an organisation has registered is not public.
+    // At least TLP:GREEN, because the page lists the organisation's assets, which are not public.
     let tlp = strictest(&found).max(Tlp::Green).label();
     let page = Page { hub, organisation, assets, tlp, found, reasons_max: PAGE_REASONS };
     let headers =
@@ -211,17 +211,17 @@ async fn page(
     Ok((headers, Html(page.render().map_err(|error| HttpError::internal(&error))?)).into_response())
 }
 
-/// The style sheet of that page.
+/// The style sheet of `/feeds/mine/page`.
 #[utoipa::path(get, path = "/feeds/mine/page.css", operation_id = "my_page_style", tag = "Constituents", responses(
-    (status = 200, description = "The same for everybody.", content_type = "text/css", body = String),
-    (status = "default", description = "Why it was refused, as text for a browser.", content_type = "text/plain", body = String)
+    (status = 200, description = "The style sheet.", content_type = "text/css", body = String),
+    (status = "default", description = "The error, as plain text.", content_type = "text/plain", body = String)
 ))]
 async fn style() -> Response {
     ([(CONTENT_TYPE, "text/css; charset=utf-8")], include_str!("../templates/page.css")).into_response()
 }
 
 impl Page {
-    /// Others' text with its control characters made visible.
+    /// Puts untrusted text on one line and escapes its control characters.
     fn plain(text: impl ToString) -> String {
         clean(&text.to_string().replace(['\r', '\n', '\t'], " "))
     }

@@ -14,7 +14,7 @@ use crate::reason::Reason;
 use crate::service::Concerns;
 use crate::views::{Reasons, Views};
 
-/// An object as a reader may know it.
+/// The metadata of an object, limited to what the reader may see.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = ConcernObject)]
 pub struct ObjectHead {
@@ -26,7 +26,7 @@ pub struct ObjectHead {
     pub title: String,
     /// Its format, for example `csaf`.
     pub format: String,
-    /// The strictest label of what the reader sees of it.
+    /// The strictest label of the visible parts.
     pub tlp: String,
     /// Country and domain of the hub that published it, unless policy withholds them.
     pub from: Option<String>,
@@ -38,16 +38,16 @@ pub struct ObjectHead {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Concern)]
 pub struct Item {
-    /// Which one.
+    /// The object.
     pub object: ObjectHead,
-    /// Why; at least one.
+    /// Why the object concerns the account. Never empty.
     pub reasons: Vec<Reason>,
-    /// For operators: how much of this the account itself gets.
+    /// For operators: how many of the reasons the account may read itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub readable: Option<Readable>,
 }
 
-/// How much of what concerns an account its policy lets it read.
+/// How many of an object's reasons policy lets the concerned account read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 #[schema(as = ConcernReadable)]
@@ -56,7 +56,7 @@ pub enum Readable {
     All,
     /// Some reasons, or all without some details.
     Part,
-    /// Nothing, so it is not told.
+    /// No reason, so the account is not notified.
     Nothing,
 }
 
@@ -69,7 +69,7 @@ impl Readable {
         }
     }
 
-    /// The answer to "may it read this?".
+    /// The value for the `may_read` column.
     pub const fn answer(self) -> &'static str {
         match self {
             Self::All => "yes",
@@ -80,14 +80,14 @@ impl Readable {
 }
 
 impl ObjectHead {
-    /// Its label; the strictest if the text is none.
+    /// Parses the TLP label. An invalid label is treated as TLP:RED.
     pub fn label(&self) -> Tlp {
         Tlp::ALL.into_iter().find(|tlp| tlp.label() == self.tlp).unwrap_or(Tlp::Red)
     }
 }
 
 impl Concerns {
-    /// What the current version of an object has for an account, as the account itself or an operator reads it.
+    /// Matches an object's current version against an account's assets. `reader` is the account's own or an operator's.
     pub fn item(
         &self,
         reader: &Reader<'_>,
@@ -109,7 +109,7 @@ impl Concerns {
         Ok(Some(Item { object, reasons: marked(&reasons, &catalogue), readable }))
     }
 
-    /// `None` if the reader sees nothing of it but TLP:RED.
+    /// Returns the object's metadata, or `None` if it is hidden or entirely TLP:RED.
     pub(crate) fn head(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<Option<ObjectHead>, StoreError> {
         let reader = reader.without_red();
         let Some(grant) = reader.visibility(handle)?.grant() else { return Ok(None) };
@@ -125,7 +125,7 @@ impl Concerns {
     }
 }
 
-/// Copies that say which vulnerabilities are exploited.
+/// Copies `reasons` and sets each vulnerability's `exploited` flag from the catalogue.
 pub(crate) fn marked(reasons: &Reasons, catalogue: &Catalogue) -> Vec<Reason> {
     let mut reasons: Vec<Reason> = reasons.iter().map(|reason| Reason::clone(reason)).collect();
     for one in reasons.iter_mut().flat_map(|reason| &mut reason.vulnerabilities) {

@@ -1,7 +1,7 @@
-//! What concerns a constituent: its registered networks, domains and products.
+//! Matches objects against the networks, domains and products that constituents have registered.
 //!
-//! An object is opened once for all accounts that policy treats alike, and what it is about is cached in sorted form. One matcher over
-//! all assets finds the accounts to ask, and each of them then costs a few look-ups. TLP:RED is never matched.
+//! An object is opened once for all accounts that policy treats alike, and its hosts and products are cached in sorted form. An
+//! index of all assets yields candidate accounts, each of which costs a few look-ups. TLP:RED is never matched.
 //!
 //! The crate is internal to the node: its API may change in any release.
 

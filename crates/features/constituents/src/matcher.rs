@@ -1,4 +1,4 @@
-//! From what an object is about to the accounts that it may concern, at a cost that does not grow with their number.
+//! Maps an object's hosts and products to candidate accounts, at a cost independent of the number of accounts.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -19,7 +19,7 @@ pub(crate) struct Matcher {
 
 #[derive(PartialEq, Eq, Hash)]
 enum Entry {
-    /// Its first address, and its mask.
+    /// The network's first address and its host mask.
     Network(u128, u128),
     System(u32),
     /// As in [`Key::Name`].
@@ -45,7 +45,7 @@ impl Matcher {
         self.accounts.is_empty()
     }
 
-    /// Every account that has a reason, and a few that have none.
+    /// Returns every account that the object concerns, plus possibly a few false positives.
     pub(crate) fn candidates(&self, subjects: &Subjects) -> BTreeSet<AccountId> {
         // Each entry counts once, however many hosts lie inside it.
         let mut found = HashSet::new();

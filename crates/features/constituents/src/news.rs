@@ -1,4 +1,4 @@
-//! Whom a version of an object tells something new.
+//! Finds the accounts to notify about a new version of an object.
 
 use std::collections::HashSet;
 
@@ -10,7 +10,8 @@ use crate::service::Concerns;
 use crate::views::Views;
 
 impl Concerns {
-    /// The enabled accounts that may read a reason in a version which the one before did not give them. With `only`, at most that one.
+    /// Returns the enabled accounts that can read a reason in this version that the previous version lacked. If `only` is set, only
+    /// that account is considered.
     pub fn news_for(&self, handle: &ObjectHandle, only: Option<AccountId>) -> Result<Vec<AccountId>, StoreError> {
         let (accounts, matcher) = self.matcher();
         let reader = self.operator();
@@ -45,7 +46,7 @@ impl Concerns {
     }
 }
 
-/// One thing that a reason says. An advisory that only loses a vulnerability is no news.
+/// One statement in a reason. Versions are compared by these, so merely removing a vulnerability notifies nobody.
 #[derive(PartialEq, Eq, Hash)]
 enum Fact<'r> {
     Value(Status, &'r str),

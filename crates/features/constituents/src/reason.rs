@@ -5,7 +5,7 @@ use std::fmt::{self, Display, Formatter};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Vulnerabilities that a sentence names.
+/// Maximum number of vulnerabilities named in a summary.
 const NAMED_MAX: usize = 5;
 
 /// One match between an object and an asset.
@@ -14,11 +14,11 @@ const NAMED_MAX: usize = 5;
 pub struct Reason {
     /// The registered network, domain or product.
     pub asset: String,
-    /// What the object says about it.
+    /// The status that the object reports for the asset.
     pub status: Status,
     /// The value or product, as the object names it.
     pub value: String,
-    /// The kind of event or indicator; of an uncertain match, what is unknown.
+    /// The kind of event or indicator, or why a match is uncertain.
     pub detail: String,
     /// When the event happened, as its source wrote it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -28,25 +28,25 @@ pub struct Reason {
     /// The vulnerabilities of the product.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub vulnerabilities: Vec<Vulnerability>,
-    /// What the advisory says to do about them.
+    /// The advisory's remediations for those vulnerabilities.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fixes: Vec<Fix>,
 }
 
-/// What an object says about an asset, the most pressing first.
+/// The status that an object reports for an asset, most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 #[schema(as = ConcernStatus)]
 pub enum Status {
-    /// It is compromised, vulnerable or attacked.
+    /// The asset is compromised, vulnerable or under attack.
     Victim,
-    /// It is an indicator, for example the source of an attack.
+    /// The asset is listed as an indicator, for example as the source of an attack.
     Listed,
     /// The product is affected.
     Affected,
     /// The vendor does not know yet whether the product is affected.
     UnderInvestigation,
-    /// The product may be affected, and a person has to compare.
+    /// The product may be affected. A person must check.
     Uncertain,
 }
 
@@ -68,13 +68,13 @@ pub struct Fix {
     pub category: String,
     /// What to do.
     pub details: String,
-    /// Where to get it.
+    /// Where to get the fix.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
 }
 
 impl Status {
-    /// Its name for people.
+    /// The display name.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Victim => "victim",
@@ -99,7 +99,7 @@ impl Reason {
         self.vulnerabilities.iter().any(Vulnerability::is_exploited)
     }
 
-    /// Its first vulnerabilities in words, exploited ones before the others; empty if it has none.
+    /// Lists the first few vulnerabilities, exploited ones first. Empty if there are none.
     pub fn vulnerabilities_text(&self) -> String {
         let mut all = Vec::from_iter(&self.vulnerabilities);
         all.sort_by_key(|one| !one.is_exploited());

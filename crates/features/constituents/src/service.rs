@@ -13,20 +13,20 @@ use parking_lot::Mutex;
 use crate::matcher::Matcher;
 use crate::views::OUTPUT;
 
-/// Says what concerns whom. Its methods block.
+/// Matches objects against constituents' assets. All methods block.
 pub struct Concerns {
     pub(crate) hub: HubInfo,
     pub(crate) access: Arc<Access>,
     pub(crate) exploited: Exploited,
     accounts: Arc<Accounts>,
-    /// With the state of the accounts that it was built from.
+    /// The cached matcher, and the account snapshot that it was built from.
     matcher: Mutex<(Weak<AccountIndex>, Arc<Matcher>)>,
-    /// Keeps the scans of its readers going.
+    /// Readers hold a weak reference to this, and stop scanning when it is dropped.
     alive: Arc<()>,
 }
 
 impl Concerns {
-    /// For a running hub.
+    /// Creates the service for a running hub.
     pub fn new(context: &GatewayContext) -> Self {
         Self {
             hub: context.hub.clone(),
@@ -48,7 +48,7 @@ impl Concerns {
         self.accounts.snapshot()
     }
 
-    /// Reads what an account's feed has.
+    /// Returns the reader for an account's feed.
     pub fn reader_of(&self, account: &Account) -> Reader<'_> {
         self.access.reader(account.principal(), OUTPUT, Arc::downgrade(&self.alive))
     }
@@ -61,7 +61,7 @@ impl Concerns {
         self.access.reader(principal, Output::INTERACTIVE, Arc::downgrade(&self.alive))
     }
 
-    /// The accounts with their matcher, which is built again after each change of them.
+    /// Returns the current accounts and their matcher, which is rebuilt whenever the accounts have changed.
     pub(crate) fn matcher(&self) -> (Arc<AccountIndex>, Arc<Matcher>) {
         let mut known = self.matcher.lock();
         let accounts = self.accounts.snapshot();

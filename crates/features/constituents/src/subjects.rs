@@ -1,4 +1,4 @@
-//! What a view of an object is about, in the form in which assets are looked up in it.
+//! The hosts and products in a view of an object, indexed for matching against assets.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -21,16 +21,16 @@ use cresset_protocol::object::view::VerifiedView;
 use crate::advisory::Advisory;
 use crate::reason::{Reason, Status};
 
-/// The formats that report on assets. Sightings and lists of benign values name them too, and are no news.
+/// The formats that are matched. Sightings and benign lists also mention assets, but should not cause notifications.
 pub(crate) const FORMATS: [&str; 4] = [INTELMQ_MEDIA_TYPE, MISP_MEDIA_TYPE, STIX_MEDIA_TYPE, CSAF_MEDIA_TYPE];
-/// The fields that say what an IntelMQ event is. None is free text, which assets may hide in a unit that they show.
+/// The fields that classify an IntelMQ event. Free text is excluded, because asset filtering may hide it in a visible unit.
 const EVENT_KINDS: [&str; 3] = ["classification.type", "classification.identifier", "malware.name"];
-/// The type of MISP's references to reports, which are no indicators.
+/// The MISP attribute type for links to reports, which are not indicators.
 const REFERENCE: &str = "link";
 /// Estimated memory of a host with its report.
 const HOST_BYTES: usize = 256;
 
-/// A host in an order in which those of one asset follow each other.
+/// A host's sort key. All hosts within one asset form a contiguous range.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Key {
     /// An address, or the first of a network, as in [`AddressRange::numbers`].
@@ -40,14 +40,14 @@ pub(crate) enum Key {
     Name(String),
 }
 
-/// It is the same for all accounts that policy treats alike, and is cached for them.
+/// The hosts and products in one view. Cached and shared by all accounts that policy treats alike.
 #[derive(Default)]
 pub(crate) struct Subjects {
     /// Ascending by key.
     hosts: Vec<Host>,
     reports: Vec<Report>,
     pub(crate) advisory: Option<Advisory>,
-    /// Whether the object as a whole is telemetry or about victims, so that assets can hide all of it.
+    /// Whether the whole object is telemetry or victim data, so that asset filtering may hide it entirely.
     pub(crate) is_personal: bool,
     bytes: usize,
 }
@@ -59,7 +59,7 @@ struct Host {
     report: usize,
 }
 
-/// What one unit says.
+/// The details that one unit reports about its hosts.
 #[derive(Clone, Default)]
 struct Report {
     is_victim: bool,
@@ -70,7 +70,6 @@ struct Report {
 }
 
 impl Key {
-    /// The text of a [`Self::Name`].
     pub(crate) fn labels(name: &str) -> String {
         name.rsplit('.').flat_map(|label| [label, "."]).collect()
     }
@@ -130,7 +129,7 @@ impl Subjects {
             let Some((first, last)) = Key::range(asset) else { continue };
             let start = self.hosts.partition_point(|host| host.key < first);
             let hosts = self.hosts.get(start..).unwrap_or_default().iter().take_while(|host| host.key <= last);
-            // The test by which a `Reader` shows a victim. A network can begin inside and end outside.
+            // Use the same check as `Reader` does for victims. A network may start inside an asset and end outside it.
             for host in hosts.filter(|host| assets.covers(&host.value)) {
                 found.entry(host.report).or_insert((asset, host));
             }
@@ -161,7 +160,7 @@ impl Subjects {
     }
 
     fn of_hosts(schema: &dyn Schema, view: &VerifiedView) -> Self {
-        // Victims are matched by exactly the identifiers that make a `Reader` show them to their holder.
+        // Match victims by the same identifiers that `Reader` uses to show a unit to the asset's owner.
         let victims = VictimUnits::of(schema, view, |_, _, _| true);
         let mut victims = victims.units().peekable();
         let is_batch = view.share().media_type == INTELMQ_MEDIA_TYPE;
@@ -182,7 +181,7 @@ impl Subjects {
             }
             let mut report = Report::of(schema, &unit, identifiers.is_some());
             if let Some(event) = unit.attributes.first().and_then(|field| field.path.get(1)).filter(|_| is_batch) {
-                // The target and the further names of an attack follow its own unit, which says what happened.
+                // Units for an attack's target and other names follow the attack's own unit, and inherit its kind and time.
                 match &attack {
                     Some((same, own)) if same == event => {
                         (report.kind, report.time) = (own.kind.clone(), own.time.clone())

@@ -1,4 +1,4 @@
-//! One version of an object, as any number of accounts see it.
+//! Caches the views of one object version while it is matched against many accounts.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,19 +13,19 @@ use cresset_provenance::StoreError;
 use crate::reason::Reason;
 use crate::subjects::{FORMATS, Subjects};
 
-/// Constituents' feeds and notifications.
+/// The output type of constituents' feeds and notifications.
 pub(crate) const OUTPUT: Output = Output::outside(Surface::Feed, Marks::Exercise);
 
-/// Accounts with the same product share its reasons.
+/// Reasons are shared between accounts that registered the same product.
 pub(crate) type Reasons = Vec<Arc<Reason>>;
 
-/// Asks policy once for each kind of client, and opens the version once for each of its answers.
+/// Evaluates policy once per kind of client, and opens the version once per distinct grant.
 pub(crate) struct Views<'a> {
     access: &'a Access,
     handle: &'a ObjectHandle,
     is_current: bool,
     by_client: HashMap<(Client, Output), Option<u64>>,
-    /// By the digest of a grant.
+    /// Keyed by the grant's digest.
     subjects: HashMap<u64, Arc<Subjects>>,
     products: HashMap<(u64, String), Reasons>,
     alive: Arc<()>,
@@ -39,12 +39,12 @@ impl<'a> Views<'a> {
         Self { access, handle, is_current, by_client, subjects, products, alive: Arc::default() }
     }
 
-    /// What policy shows a principal, before its assets narrow it.
+    /// Returns the hosts and products that policy shows to `who`, before asset filtering.
     pub(crate) fn subjects(&mut self, who: &Principal, output: Output) -> Result<Option<Arc<Subjects>>, StoreError> {
         Ok(self.open(who, output)?.and_then(|digest| self.subjects.get(&digest).cloned()))
     }
 
-    /// The reasons for some assets in that.
+    /// Matches `assets` against the view that policy shows to `who`.
     pub(crate) fn reasons(&mut self, who: &Principal, output: Output, assets: &Assets) -> Result<Reasons, StoreError> {
         let opened = self.open(who, output)?.and_then(|digest| Some((digest, self.subjects.get(&digest)?)));
         let Some((digest, subjects)) = opened else { return Ok(Vec::new()) };
@@ -61,8 +61,8 @@ impl<'a> Views<'a> {
         Ok(reasons)
     }
 
-    /// The reasons that an account's own `Reader` shows it. That shows every unit with a host inside the assets, unless it hides the
-    /// object as a whole, which it can only do to telemetry and to what is about victims as a whole.
+    /// Returns the reasons that the account may read itself. Its `Reader` shows every unit with a host inside its assets, but may
+    /// hide an entire object that is telemetry or victim data, so only those need a further check.
     pub(crate) fn own_reasons(&mut self, account: &Account) -> Result<Reasons, StoreError> {
         let (Some(assets), principal) = (account.assets.as_deref(), account.principal()) else { return Ok(Vec::new()) };
         let mut reasons = self.reasons(&principal, OUTPUT, assets)?;
@@ -81,7 +81,7 @@ impl<'a> Views<'a> {
         self.access.reader(principal, output, Arc::downgrade(&self.alive)).without_red()
     }
 
-    /// The key of the subjects; `None` if there are none to see.
+    /// Loads the view for `who`, and returns its key in `self.subjects`, or `None` if nothing is visible.
     fn open(&mut self, who: &Principal, output: Output) -> Result<Option<u64>, StoreError> {
         let client = (who.client.clone(), output);
         if let Some(known) = self.by_client.get(&client) {

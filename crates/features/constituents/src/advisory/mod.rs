@@ -1,4 +1,4 @@
-//! What a CSAF advisory says about a registered product.
+//! Matches CSAF advisories against a constituent's registered products.
 
 mod name;
 #[cfg(test)]
@@ -16,7 +16,7 @@ pub(crate) use self::name::Name;
 use self::tree::{Listed, Place, Tree, list, text};
 use crate::reason::{Fix, Reason, Status, Vulnerability};
 
-/// What an advisory states about a product.
+/// The status that an advisory gives a product.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stated {
     Affected,
@@ -25,7 +25,7 @@ enum Stated {
     UnderInvestigation,
     NotAffected,
     Fixed,
-    /// It names the product without a status.
+    /// The product is listed without a status.
     Nothing,
 }
 
@@ -40,7 +40,7 @@ const STATUSES: [(&str, Stated); 8] = [
     ("unknown", Stated::Nothing),
 ];
 
-/// Why a match is uncertain, the most telling first.
+/// Why a match is uncertain, in order of significance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Doubt {
     Update,
@@ -51,10 +51,9 @@ enum Doubt {
     NoStatus,
 }
 
-/// A certain match comes before an uncertain one.
+/// A match result. Certain matches sort before uncertain ones.
 type Verdict = (Status, Option<Doubt>);
 
-/// The products, vulnerabilities and remediations of an advisory.
 pub(crate) struct Advisory {
     tree: Tree,
     /// The products of each group.
@@ -76,7 +75,6 @@ struct Remediation {
     groups: Vec<usize>,
 }
 
-/// How a registered product compares with a listed one.
 #[derive(Clone, Copy)]
 struct Comparison {
     fit: Fit,
@@ -91,7 +89,7 @@ impl Doubt {
             Self::Version => "the versions cannot be compared",
             Self::Bound => "the advisory gives only the first or last affected version",
             Self::Platform => "only if it is installed on the registered product",
-            Self::Name => "only the beginning of the name is the registered one",
+            Self::Name => "the registered name matches only the beginning of the product name",
             Self::NoStatus => "the advisory gives no status for it",
         }
     }
@@ -127,7 +125,7 @@ impl Advisory {
             Finding { id, statuses, remediations: list(stated, "remediations").map(remediation).collect() }
         };
         let mut findings: Vec<Finding> = list(document, "vulnerabilities").map(finding).collect();
-        // An informational advisory is about all that it names.
+        // An informational advisory has no statuses, so it applies to every product that it lists.
         if findings.iter().all(|finding| finding.statuses.is_empty()) {
             let statuses = (0..tree.entries.len()).map(|at| (at, Stated::Nothing)).collect();
             findings = vec![Finding { id: None, statuses, remediations: Vec::new() }];
@@ -140,13 +138,13 @@ impl Advisory {
         self.tree.listed.iter().flat_map(|listed| &listed.names).flat_map(Name::words).collect()
     }
 
-    /// One reason for each status that a registered product has. No vulnerability is marked as exploited yet.
+    /// Returns one reason per status of the registered product `asset`. The `exploited` flags are filled in later.
     pub(crate) fn reasons(&self, asset: &str) -> Vec<Reason> {
         let Some(product) = Product::read(asset) else { return Vec::new() };
         let name = Name::of(&product);
         let mut compared: Vec<_> =
             self.tree.listed.iter().map(|listed| compare(&name, product.version.as_deref(), listed)).collect();
-        // An advisory that knows the product by its whole name means others by longer names.
+        // Keep only the best name matches: if a name matches exactly, longer names refer to other products.
         let Some(best) = compared.iter().flatten().map(|it| it.fit).max() else { return Vec::new() };
         for comparison in &mut compared {
             comparison.take_if(|it| it.fit < best);
@@ -173,7 +171,7 @@ impl Advisory {
         reasons.into_values().collect()
     }
 
-    /// The most pressing verdict on one vulnerability, and the products that lead to it.
+    /// Returns the most severe verdict for one vulnerability, and the products that cause it.
     fn judge(
         &self,
         finding: &Finding,
@@ -210,7 +208,7 @@ impl Advisory {
     }
 }
 
-/// A product without a version stands for all its versions.
+/// Compares a registered product with a listed one. Without a version, the registered product matches all versions.
 fn compare(name: &Name, version: Option<&str>, listed: &Listed) -> Option<Comparison> {
     // Packages of different ecosystems share names.
     let by_package = name.is_package() && listed.names.iter().any(Name::is_package);
@@ -227,7 +225,7 @@ fn verdict(stated: Stated, place: Place, Comparison { fit, is_inside, is_older }
     let uncertain = |doubt| Some((Status::Uncertain, Some(doubt)));
     match (stated, is_inside) {
         (Stated::NotAffected, _) => None,
-        // Red Hat and others list only what has the fix.
+        // Red Hat and others list only the fixed versions.
         (Stated::Fixed, _) if is_itself && is_older == Some(false) => None,
         (Stated::Fixed, _) if is_itself => uncertain(Doubt::Update),
         (Stated::FirstAffected, Some(false)) if is_itself && is_older != Some(true) => uncertain(Doubt::Bound),

@@ -1,24 +1,23 @@
-//! Whether a registered product is one that an advisory names.
+//! Matches registered product names against the names in an advisory.
 
 use cresset_interop::assets::{Notation, Product};
 use cresset_interop::words::each_word;
 
 /// Words that vendors add to the end of a product's name, and people leave out.
 const SUFFIXES: [&str; 2] = ["software", "firmware"];
-/// A shorter word says little about which advisories to look at.
+/// Minimum length of a look-up key. Shorter words match too many advisories.
 const KEY_BYTES_MIN: usize = 3;
-/// Words of a name that are compared.
+/// Maximum number of words compared per name.
 const WORDS_MAX: usize = 32;
 
-/// How well two names agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fit {
-    /// The advisory's name goes on, as that of a model does after its series.
+    /// The registered name is a prefix of the advisory's name, for example a series and one of its models.
     Beginning,
     Whole,
 }
 
-/// One name of a product, in words.
+/// A product name, split into words.
 #[derive(Clone, Debug)]
 pub(crate) struct Name {
     notation: Notation,
@@ -43,7 +42,7 @@ impl Name {
         Self { notation: product.notation, package_type: product.package_type.clone(), ..name }
     }
 
-    /// One of the [words](Self::words) of every name that it fits.
+    /// Returns a look-up key: a word that occurs in the [words](Self::words) of every matching name.
     pub(crate) fn key(&self) -> Option<&str> {
         let is_telling = |word: &&String| word.len() >= KEY_BYTES_MIN && word.contains(char::is_alphabetic);
         self.product.iter().rfind(is_telling).or(self.product.last()).map(String::as_str)
@@ -57,14 +56,14 @@ impl Name {
         self.notation == Notation::Purl
     }
 
-    /// How this registered name fits one in an advisory.
+    /// Matches this registered name against a name from an advisory.
     pub(super) fn fit(&self, named: &Self) -> Option<Fit> {
         if self.is_package() && named.is_package() {
             let is_same =
                 self.package_type == named.package_type && self.vendor == named.vendor && self.product == named.product;
             return is_same.then_some(Fit::Whole);
         }
-        // `redhat` is `Red Hat, Inc.`, and `apache` is in `org.apache.logging`.
+        // Match vendors by substring, so that `redhat` matches `Red Hat, Inc.` and `apache` matches `org.apache.logging`.
         let ours = self.vendor.concat();
         let theirs = named.vendor.concat();
         if !ours.contains(&theirs) && !theirs.contains(&ours) {
@@ -81,7 +80,7 @@ impl Name {
     }
 }
 
-/// The words of a name after those with which it repeats the vendor, or the vendor's first words.
+/// Strips a leading vendor name, or its first words, from a product name.
 fn without<'n>(vendor: &[String], name: &'n [String]) -> &'n [String] {
     let mut written = String::new();
     let mut rest = name;

@@ -8,28 +8,28 @@ use serde_json::Value;
 use super::name::Name;
 use super::version::{Versions, is_version};
 
-/// Relationships through which a product is followed to its parts. They could form a circle.
+/// Maximum depth to which product relationships are resolved, since they may be cyclic.
 const DEPTH_MAX: usize = 4;
-/// What RPM puts after a package's version.
+/// Architecture suffixes that RPM appends to a package version.
 const ARCHITECTURES: [&str; 9] = ["src", "noarch", "x86_64", "i686", "aarch64", "ppc64", "ppc64le", "s390", "s390x"];
 
-/// A product in some of its versions.
+/// A product and version range listed in the advisory.
 pub(super) struct Listed {
     pub(super) names: Vec<Name>,
     pub(super) versions: Versions,
 }
 
-/// What a listed product is to the one that a status is about.
+/// How a listed product relates to the affected component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Place {
     Itself,
-    /// It comes with that product.
+    /// The listed product includes the component by default.
     Whole,
-    /// That product may be installed on it or with it.
+    /// The component may be installed on or with the listed product.
     Platform,
 }
 
-/// What a product id stands for.
+/// The definition of a CSAF product id.
 pub(super) struct Entry {
     pub(super) label: String,
     /// Positions in [`Tree::listed`].
@@ -43,7 +43,7 @@ pub(super) struct Tree {
     by_id: HashMap<String, usize>,
 }
 
-/// What the branches above a product say.
+/// The values that a product inherits from its ancestor branches.
 #[derive(Clone, Copy, Default)]
 struct Branch<'d> {
     vendor: &'d str,
@@ -52,7 +52,7 @@ struct Branch<'d> {
     version: Option<&'d str>,
 }
 
-/// A product that is defined by others: its full name, and the id and place of each of them.
+/// A product defined in terms of others: its full name, and the id and relation of each referenced product.
 type Relationship<'d> = (&'d Value, Vec<(&'d str, Place)>);
 
 impl Tree {
@@ -68,12 +68,11 @@ impl Tree {
         read
     }
 
-    /// The position of a product id in [`Self::entries`].
     pub(super) fn position(&self, id: &Value) -> Option<usize> {
         self.by_id.get(id.as_str()?).copied()
     }
 
-    /// The parser of JSON limits the depth.
+    /// The recursion is bounded by the JSON parser's depth limit.
     fn add_branches<'d>(&mut self, parent: &'d Value, above: Branch<'d>) {
         for branch in list(parent, "branches") {
             let mut here = above;
@@ -99,7 +98,7 @@ impl Tree {
     fn add(&mut self, product: &Value, branch: Branch<'_>) {
         let mut names = Vec::new();
         let mut version = None;
-        // Without a product's branch, the full name has to do. Red Hat lists packages so.
+        // Without a `product_name` branch, fall back to the full name. Red Hat lists packages this way.
         let in_full = branch.product.is_none().then(|| split_version(text(product, "name").unwrap_or_default()));
         for (name, own) in branch.product.map(split_version).into_iter().chain(in_full) {
             names.push(Name::new(branch.vendor, name));
@@ -119,7 +118,7 @@ impl Tree {
         self.insert(product, parts);
     }
 
-    /// Adds a product under these names and its identifiers. `stated` counts before their version, and `guessed` after it.
+    /// Lists a product under `names` and its identifiers. The version is `stated`, else an identifier's, else `guessed`.
     fn list(
         &mut self,
         product: &Value,
@@ -139,7 +138,7 @@ impl Tree {
         vec![(self.listed.len() - 1, Place::Itself)]
     }
 
-    /// `None` if it refers to a product that is not known yet.
+    /// Adds a product defined by a relationship. Returns `None` if a referenced product is not known yet.
     fn relate(&mut self, product: &Value, references: &[(&str, Place)]) -> Option<()> {
         let mut parts = Vec::new();
         for (id, place) in references {
@@ -174,7 +173,7 @@ fn relationship(stated: &Value) -> Option<Relationship<'_>> {
     Some((stated.get("full_product_name")?, references))
 }
 
-/// `Example ABC 4.2`, `Example ABC <4.2` and `telnet-1:0.17-65.el7_6.src` as name and version.
+/// Splits names such as `Example ABC 4.2`, `Example ABC <4.2` and `telnet-1:0.17-65.el7_6.src` into name and version.
 fn split_version(full: &str) -> (&str, Option<&str>) {
     let is_package = !full.contains(' ');
     let separators: &[char] = if is_package { &['-', ':', '@'] } else { &[' '] };

@@ -1,10 +1,10 @@
-//! Versions and ranges of them, as vendors write them. Every answer is `None` where only a person can tell.
+//! Parses and compares vendors' versions and version ranges. Comparisons return `None` when the result is ambiguous.
 
 use std::cmp::Ordering;
 
-/// Words after which a version comes before its release, oldest first.
+/// Pre-release markers, in ascending order.
 const PRE_RELEASES: [&str; 5] = ["dev", "alpha", "beta", "pre", "rc"];
-/// Phrases and the operators that they mean. Longer ones come before their beginnings.
+/// Phrases and their operators. A phrase must be listed before any of its prefixes.
 const BEFORE_VERSION: [(&str, &str); 12] = [
     ("up to and including", "<="),
     ("up to", "<="),
@@ -39,7 +39,6 @@ enum Operator {
     Above,
 }
 
-/// A set of versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Versions {
     /// In the order of the text, and empty for all versions. `None` if the text is not understood.
@@ -47,7 +46,6 @@ pub(super) struct Versions {
 }
 
 impl Operator {
-    /// The operator at the beginning of a word, and the rest.
     fn split(word: &str) -> (Option<Self>, &str) {
         let signs = [
             ("<=", Self::UpTo),
@@ -63,7 +61,7 @@ impl Operator {
 
     fn admits(self, version: &str, bound: &str) -> Option<bool> {
         let order = compare(version, bound)?;
-        // Whoever writes `7.2` may mean all of 7.2.x.
+        // A bound of `7.2` may mean all of 7.2.x.
         let may_be_inside = order.is_gt() && continues(version, bound);
         match self {
             Self::Is | Self::UpTo if may_be_inside => None,
@@ -85,7 +83,7 @@ impl Versions {
         Self { constraints: constraints(&text.to_lowercase()) }
     }
 
-    /// Whether a version is one of them.
+    /// Whether `version` is in the set.
     pub(super) fn contain(&self, version: &str) -> Option<bool> {
         let constraints = self.constraints.as_ref()?;
         let mut alternatives = Vec::new();
@@ -108,7 +106,7 @@ impl Versions {
         both(is_allowed, is_inside)
     }
 
-    /// Whether a version comes before all of them.
+    /// Whether `version` is older than every version in the set.
     pub(super) fn follow(&self, version: &str) -> Option<bool> {
         match self.constraints.as_ref()?.first()? {
             (Operator::Is | Operator::From, first) => compare(version, first).map(Ordering::is_lt),
@@ -152,7 +150,7 @@ fn constraints(text: &str) -> Option<Vec<(Operator, String)>> {
             _ => return None,
         }
     }
-    // `vers` sorts its bounds, and people do not: `<2.0, >=1.0`.
+    // `vers` ranges are sorted, but hand-written ones may not be: `<2.0, >=1.0`.
     if let [(Operator::Below | Operator::UpTo, upper), (Operator::From | Operator::Above, lower)] = found.as_slice()
         && compare(lower, upper) == Some(Ordering::Less)
     {
@@ -161,7 +159,6 @@ fn constraints(text: &str) -> Option<Vec<(Operator, String)>> {
     pending.is_none().then_some(found)
 }
 
-/// Whether a word begins like a version.
 pub(super) fn is_version(word: &str) -> bool {
     word.trim_start_matches(['v', 'V']).starts_with(|first: char| first.is_ascii_digit())
 }
@@ -172,7 +169,7 @@ fn is_span(word: &str) -> bool {
     word.split_once('-').is_some_and(|(from, to)| is_dotted(from) && is_dotted(to))
 }
 
-/// Its numbers and words, without a `v` or a package's epoch.
+/// Splits a version into numbers and words, ignoring a leading `v` or package epoch.
 fn parts(version: &str) -> Option<Vec<Part<'_>>> {
     let version = version.split_once(':').map_or(version, |(_, rest)| rest);
     let mut rest = Some(version).filter(|version| is_version(version))?.trim_start_matches('v');
@@ -189,7 +186,7 @@ fn parts(version: &str) -> Option<Vec<Part<'_>>> {
     Some(parts)
 }
 
-/// Whether a version begins with all numbers of another.
+/// Whether `other` is a purely numeric prefix of `version`.
 fn continues(version: &str, other: &str) -> bool {
     let is_number = |part: &Part<'_>| matches!(part, Part::Number(_));
     parts(version)
@@ -197,7 +194,6 @@ fn continues(version: &str, other: &str) -> bool {
         .is_some_and(|(long, short)| long.starts_with(&short) && short.iter().all(is_number))
 }
 
-/// The order of a registered version and one in an advisory.
 fn compare(version: &str, other: &str) -> Option<Ordering> {
     if version == other {
         return Some(Ordering::Equal);

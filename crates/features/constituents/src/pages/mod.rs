@@ -1,4 +1,4 @@
-//! Which constituents an object concerns, and what concerns one of them.
+//! Console pages for the constituents that an object concerns, and the objects that concern a constituent.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use crate::service::Concerns;
 
 const ACCOUNTS_PER_PAGE: usize = 50;
 const OBJECTS_PER_PAGE: usize = 20;
-/// Reasons of one row, and fixes of one reason; the CSV file has all.
+/// Maximum number of reasons per row, and of fixes per reason. The CSV export has all of them.
 const REASONS_SHOWN: usize = 5;
 const FIXES_SHOWN: usize = 3;
 
@@ -48,7 +48,6 @@ struct AccountPage {
     older: Option<String>,
 }
 
-/// What `constituents/cells.html` shows of a row.
 struct Cell {
     lines: Vec<Line>,
     more: usize,
@@ -122,7 +121,7 @@ async fn of_account_as_csv(
 ) -> PageResult {
     let (account, found) =
         newest(concerns, &viewer, &id, &query, ITEMS_MAX, Output::staff(Surface::Csv, Marks::Exercise)).await?;
-    // The name says when there are older objects than the file has.
+    // The file name signals that older objects were omitted.
     let name = if found.more { "newest-concerns" } else { "concerns" };
     Ok(download(name, &account.id.to_string(), format!("\u{feff}{}", items_csv(&found.items, true))))
 }

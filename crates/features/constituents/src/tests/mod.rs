@@ -23,7 +23,7 @@ async fn start() -> (TestGateway, Arc<Concerns>) {
     (hub, gateway.concerns.clone())
 }
 
-/// Returns its key.
+/// Creates a constituent account with assets, and returns its API key.
 fn constituent(hub: &TestGateway, name: &str, rights: &[Right], assets: &[&str]) -> String {
     let key = hub.account_of(name, AccountKind::Constituent, rights);
     hub.set_assets(name, assets);
