@@ -1,8 +1,7 @@
-//! Block lists of the indicators of all formats. Policy is asked whether each may be exported to a block list or to IDS rules, so PAP
-//! holds beside TLP.
+//! Block lists built from indicators of all formats. Policy decides whether each may be exported, enforcing both PAP and TLP.
 //!
-//! An object is opened once, into a [`table`]. A [`view`] holds the tables that one kind of account may use, and a [`list`] merges them
-//! for one set of parameters. An unchanged list costs a look at the change feed, and a changed one a merge.
+//! Each object is opened once and converted to a [`table`]. A [`view`] holds the tables that one kind of account may use, and a
+//! [`list`] merges them for one set of parameters. Serving an unchanged list only checks the change feed.
 
 mod cache;
 mod decisions;
@@ -49,22 +48,21 @@ pub use self::status::{BlockListStatus, GrowthOrder, SourceStatus, WaitingObject
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct Parameters {
-    /// Only these kinds of value, with commas between: `ip`, `domain`, `url`, `email`, `md5`, `sha1`, `sha256`.
+    /// Only these value types, comma-separated: `ip`, `domain`, `url`, `email`, `md5`, `sha1`, `sha256`.
     r#type: Option<String>,
-    /// Only what the hub stored within this time, for example `24h` or `30d`, and not what states that it was last seen before.
+    /// Only values stored within this period, for example `24h` or `30d`. Values last seen before the period are omitted.
     last: Option<String>,
     /// Nothing stricter than this label, for example `green`.
     tlp: Option<String>,
-    /// Only values with at least this score, from 0 to 100. With 30, an address that one hub reports leaves after 47 days.
+    /// Minimum score, from 0 to 100. With 30, an address that only one hub reports drops out after 47 days.
     min_score: Option<String>,
     /// Whether comments say why the list is empty or incomplete. The default is `false` for the text list, otherwise `true`.
     comments: Option<bool>,
 }
 
-/// What a request asks for.
 pub(crate) struct Wanted {
     caller: Caller,
-    /// Its syntax is the route's to set.
+    /// The route handler sets `syntax`.
     filter: Filter,
     comments: Option<bool>,
     known_etags: Vec<HeaderValue>,
@@ -79,7 +77,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Wanted {
             parameters.map_err(|error| HttpError::bad_request(error.body_text()))?;
         let mut kinds: Vec<String> = r#type.iter().flat_map(|list| list.split(',')).map(str::to_owned).collect();
         if kinds.iter().any(|kind| !KINDS.contains(&kind.as_str())) {
-            return Err(HttpError::bad_request(format!("`type` takes {}.", KINDS.join(", "))));
+            return Err(HttpError::bad_request(format!("Invalid `type`: expected any of {}.", KINDS.join(", "))));
         }
         kinds.sort_unstable();
         kinds.dedup();
@@ -100,12 +98,12 @@ impl<S: Send + Sync> FromRequestParts<S> for Wanted {
 
 /// A block list with one value per line.
 ///
-/// It has the detection indicators of all formats with PAP:GREEN or PAP:CLEAR that are valid now, without benign values and reported false
-/// positives. `X-TLP` has its strictest label. `X-Waiting-Count` counts new values that wait for an operator. If the list is empty,
-/// `X-Cresset-Notice` says why, and `X-Withheld-By` is `PAP` if that is the cause.
+/// Contains the currently valid detection indicators of all formats with PAP:GREEN or PAP:CLEAR, without benign values and reported
+/// false positives. `X-TLP` has the strictest label. `X-Waiting-Count` counts new values that await an operator's approval. If the
+/// list is empty, `X-Cresset-Notice` says why, and `X-Withheld-By` is `PAP` if that is the cause.
 #[utoipa::path(get, path = "/feeds/blocklist/text", tag = "Block lists", params(Parameters), responses(
     (status = 200, description = "The values, sorted.", content_type = "text/plain", body = String),
-    (status = 304, description = "The list is the one named in `If-None-Match`.")
+    (status = 304, description = "The list matches `If-None-Match`.")
 ))]
 pub(crate) async fn text(lists: Extension<Arc<BlockLists>>, wanted: Wanted) -> Result<Response, HttpError> {
     serve(lists.0, wanted, Syntax::Text).await
@@ -114,7 +112,7 @@ pub(crate) async fn text(lists: Extension<Arc<BlockLists>>, wanted: Wanted) -> R
 /// The domains and addresses of the block list as a DNS response policy zone.
 #[utoipa::path(get, path = "/feeds/blocklist/rpz", tag = "Block lists", params(Parameters), responses(
     (status = 200, description = "A zone file for any zone name of up to 60 characters.", content_type = "text/plain", body = String),
-    (status = 304, description = "The zone is the one named in `If-None-Match`.")
+    (status = 304, description = "The zone matches `If-None-Match`.")
 ))]
 pub(crate) async fn rpz(lists: Extension<Arc<BlockLists>>, wanted: Wanted) -> Result<Response, HttpError> {
     serve(lists.0, wanted, Syntax::Rpz).await
@@ -122,8 +120,8 @@ pub(crate) async fn rpz(lists: Extension<Arc<BlockLists>>, wanted: Wanted) -> Re
 
 /// The block list as Suricata rules that alert.
 #[utoipa::path(get, path = "/feeds/blocklist/suricata", tag = "Block lists", params(Parameters), responses(
-    (status = 200, description = "Rules whose numbers depend on their value only.", content_type = "text/plain", body = String),
-    (status = 304, description = "The rules are those named in `If-None-Match`.")
+    (status = 200, description = "The rules. Each rule's `sid` depends only on its value.", content_type = "text/plain", body = String),
+    (status = 304, description = "The rules match `If-None-Match`.")
 ))]
 pub(crate) async fn suricata(lists: Extension<Arc<BlockLists>>, wanted: Wanted) -> Result<Response, HttpError> {
     serve(lists.0, wanted, Syntax::Suricata).await
@@ -132,7 +130,7 @@ pub(crate) async fn suricata(lists: Extension<Arc<BlockLists>>, wanted: Wanted) 
 async fn serve(lists: Arc<BlockLists>, wanted: Wanted, syntax: Syntax) -> Result<Response, HttpError> {
     let Wanted { caller, filter, comments, known_etags } = wanted;
     let surface = if syntax == Syntax::Suricata { Surface::IdsRules } else { Surface::BlockList };
-    // A client of the text list may take every line for a value.
+    // No comments in the text list by default, because clients may treat every line as a value.
     let has_comments = comments.unwrap_or(syntax != Syntax::Text);
     let started = Instant::now();
     let access = lists.context.access.clone();

@@ -19,14 +19,14 @@ pub const EXAMPLES: &[&str] = &[
 /// The subcommands of `cresset blocklist`.
 #[derive(Debug, Subcommand)]
 pub enum BlocklistCommand {
-    /// Show each source's values and daily limit, and the objects that wait.
+    /// Show each source's value count and daily limit, and the objects awaiting a decision.
     Status,
-    /// List the waiting values of a source.
+    /// Add a source's waiting values to the block lists.
     Accept {
         /// The source and the reason.
         #[command(flatten)]
         about: About,
-        /// Also list what was rejected earlier.
+        /// Also add the values that were rejected earlier.
         #[arg(long)]
         rejected: bool,
     },
@@ -37,7 +37,7 @@ pub enum BlocklistCommand {
         /// The source and the reason.
         #[command(flatten)]
         about: About,
-        /// The number; without it, the automatic limit applies again.
+        /// The daily limit. Omit it to restore the automatic limit.
         values: Option<usize>,
     },
 }

@@ -37,12 +37,10 @@ pub(crate) struct GrowthRequest {
     pub(crate) reason: String,
 }
 
-/// What an order did.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct GrowthAnswer {
-    /// The hub's domain.
     pub(crate) source: String,
-    /// Values that it accepted or rejected.
+    /// The number of values accepted or rejected.
     pub(crate) values: usize,
 }
 

@@ -25,13 +25,13 @@ pub(crate) struct ListedFile {
     version: u64,
     /// `file`, `sigma` or `yara`.
     format: &'static str,
-    /// Shortened; `null` if it is withheld.
+    /// The shortened title; `null` if policy withholds it.
     title: Option<String>,
 }
 
 /// The signed files and rule files.
 #[utoipa::path(get, path = "/feeds/files", tag = "Rules and files", operation_id = "list_files", responses(
-    (status = 200, description = "By format and UUID.", body = Vec<ListedFile>)
+    (status = 200, description = "The files, sorted by format and UUID.", body = Vec<ListedFile>)
 ))]
 pub(crate) async fn list(
     State(context): State<GatewayContext>,
@@ -57,7 +57,7 @@ fn listed(reader: &Reader<'_>) -> Result<Vec<ListedFile>, HttpError> {
     Ok(files)
 }
 
-/// One file, byte for byte; a rule file without the rules that the caller may not see.
+/// Downloads one file unchanged. Rules that the caller may not see are removed from a rule file.
 ///
 /// `X-TLP` has its strictest label.
 #[utoipa::path(get, path = "/feeds/files/{uuid}", tag = "Rules and files", operation_id = "download_file",
@@ -81,7 +81,7 @@ pub(crate) async fn download(
         pad_latency(started).await;
         return Err(HttpError::new(StatusCode::NOT_FOUND, "There is no such file."));
     };
-    // It may be anything, so no browser must show or run it.
+    // The content is untrusted, so browsers must not render or run it.
     let headers = [
         (CONTENT_TYPE, "application/octet-stream"),
         (CONTENT_DISPOSITION, "attachment"),

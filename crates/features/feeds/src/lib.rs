@@ -1,4 +1,4 @@
-//! What firewalls, resolvers and detection systems download from a hub, whatever format it came in.
+//! Block lists, rule sets and files for firewalls, resolvers and detection systems, built from objects of any format.
 //!
 //! The crate is internal to the node: its API may change in any release.
 
@@ -31,12 +31,12 @@ pub struct FeedsGateway {
 }
 
 impl FeedsGateway {
-    /// For a running hub.
+    /// Creates the feature for a running hub.
     pub fn new(context: &GatewayContext) -> Self {
         Self { context: context.clone(), block_lists: Arc::new(BlockLists::new(context)) }
     }
 
-    /// The description of its routes, without a running hub.
+    /// Returns the OpenAPI description of the routes. Needs no running hub.
     pub fn describe() -> OpenApi {
         routes().into_openapi()
     }

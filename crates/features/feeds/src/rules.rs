@@ -1,5 +1,5 @@
-//! Sigma and YARA rules of all hubs as one rule set each. They search files and logs, which an attacker cannot notice and PAP
-//! therefore allows, so policy is asked as for a feed.
+//! Merges all hubs' Sigma rules and YARA rules into one rule set each. Policy treats these as feeds, not block lists: searching
+//! files and logs is invisible to an attacker, so PAP allows it.
 
 #[cfg(test)]
 mod tests;
@@ -23,11 +23,11 @@ use serde::Deserialize;
 use tokio::time::Instant;
 use utoipa::IntoParams;
 
-/// Room for the files of a rule set.
+/// Maximum total size of the files in a rule set.
 const SET_BYTES_MAX: usize = 64 << 20;
-/// Files without room that a set names.
+/// Maximum number of omitted files that a set names in comments.
 const NAMED_MAX: usize = 1_000;
-/// In place of a country, and longer than any.
+/// Replaces the country of a hub that has left. It is longer than any country code, so size estimates use it too.
 const FORMER_MEMBER: &str = "a former member";
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -36,15 +36,15 @@ const FORMER_MEMBER: &str = "a former member";
 pub(crate) struct Parameters {
     /// Nothing stricter than this label, for example `green`.
     tlp: Option<String>,
-    /// The external variables and further modules that your YARA scanner has, for example `filename,filepath,magic`. Adds the
-    /// rules that need no others.
+    /// The external variables and extra modules that your YARA scanner provides, for example `filename,filepath,magic`. Rules that
+    /// need only these are included.
     define: Option<String>,
-    /// Also YARA rules that need any external variable or further module. The set then loads only if your scanner has all of them.
+    /// Include all YARA rules that need external variables or extra modules. Your scanner must then provide all of them.
     externals: Option<bool>,
 }
 
-/// A rule file as a grant shows it, once for each label that `tlp` can cut it at, the strictest last. It is cached, so that a file
-/// is opened and checked once and not for each download. With each is the room that it needs in a set.
+/// A validated rule file in one variant per TLP ceiling, strictest last, each with its maximum size in a set. Cached, so that a
+/// file is not opened and validated for every download.
 struct Checked(Vec<(usize, CheckedFile)>);
 
 impl Checked {
@@ -69,8 +69,8 @@ impl Memo for Checked {
 
 /// All YARA rules as one file.
 ///
-/// A rule whose name is taken gets a suffix. Wildcards and global rules count only for the file that they came in. A rule that
-/// YARA or YARA-X would refuse is replaced by a comment that says why. `X-TLP` has the strictest label.
+/// A rule with a duplicate name gets a suffix. Wildcards and global rules apply only to their original file. A rule that YARA or
+/// YARA-X would reject is replaced by a comment with the reason. `X-TLP` has the strictest label.
 #[utoipa::path(get, path = "/feeds/rules/yara", tag = "Rules and files", params(Parameters), responses(
     (status = 200, description = "Rules with their comments and licences.", content_type = "text/plain", body = String)
 ))]
@@ -80,7 +80,7 @@ pub(crate) async fn yara(context: State<GatewayContext>, caller: Caller, uri: Ur
 
 /// All Sigma rules as one file of YAML documents.
 ///
-/// An id or name that is taken is replaced, also in the correlations and filters of its file. `X-TLP` has the strictest label.
+/// A duplicate id or name is replaced, also in its file's correlations and filters. `X-TLP` has the strictest label.
 #[utoipa::path(get, path = "/feeds/rules/sigma", tag = "Rules and files", params(Parameters), responses(
     (status = 200, description = "Rules with their comments and licences.", content_type = "text/plain", body = String)
 ))]
@@ -134,7 +134,7 @@ fn write(
     for handle in handles.iter().take_while(|_| !reader.is_cancelled()) {
         let Some(checked) = reader.derive(handle, |view| Some(Checked::of(kind, &view)))? else { continue };
         let Some((_, file)) = checked.0.iter().rfind(|(_, file)| file.tlp() <= ceiling) else { continue };
-        // Each read of TLP:RED is logged, also that of a cached file.
+        // Open the object, so that reading TLP:RED is logged even on a cache hit.
         if file.tlp() == Tlp::Red && reader.open(handle)?.is_none() {
             continue;
         }
@@ -155,8 +155,8 @@ fn write(
     Ok((text, strictest))
 }
 
-/// The digests of the files that get room, given the origin, digest and size of each. Origins get equal shares, which they fill with
-/// their smallest files first, so that no hub crowds out another.
+/// Selects the files, given as (origin, digest, size), that fit into `room` bytes. Each origin gets an equal share, filled with its
+/// smallest files first, so that no hub crowds out another.
 fn fitting(mut files: Vec<(HubId, [u8; 32], usize)>, mut room: usize) -> BTreeSet<[u8; 32]> {
     files.sort_by_key(|(_, _, bytes)| *bytes);
     let mut totals = BTreeMap::<HubId, usize>::new();

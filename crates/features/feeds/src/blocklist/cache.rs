@@ -1,4 +1,4 @@
-//! The views and lists in memory. A list is served only for the digest of a view that the same request has refreshed.
+//! In-memory caches of views and lists. Lists are keyed by the digest of a view, which every request refreshes first.
 
 use std::collections::BTreeSet;
 use std::hash::Hash;
@@ -14,16 +14,16 @@ use parking_lot::Mutex;
 use super::list::{Filter, List};
 use super::view::View;
 
-/// Views, and objects in all of them together. The least recently used ones go first.
+/// Maximum number of cached views, and of objects in all of them. The least recently used are evicted.
 const VIEWS_MAX: usize = 1_024;
 const VIEW_OBJECTS_MAX: usize = 1_000_000;
-/// The same for lists.
+/// Maximum number and total size of cached lists.
 const LISTS_MAX: usize = 1_024;
 const LIST_BYTES_MAX: usize = 64 << 20;
-/// Longer than the period of a daily download.
+/// Idle time before eviction, long enough for a daily download to hit the cache.
 const IDLE_S_MAX: u64 = 26 * 3_600;
 
-/// Everything about a request that policy and sightings depend on.
+/// The properties of a request that determine which objects and sightings it sees.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Audience {
     pub(super) client: Client,
@@ -33,7 +33,7 @@ pub(super) struct Audience {
 
 type SharedView = Arc<Mutex<View>>;
 
-/// Lists are not shared between clients with different rights: a quick answer would tell one that the other sees no more.
+/// Includes the client, because a fast cache hit across permissions would reveal that another client sees the same data.
 #[derive(PartialEq, Eq, Hash)]
 pub(super) struct ListKey {
     pub(super) client: Client,
@@ -42,7 +42,7 @@ pub(super) struct ListKey {
 }
 
 pub(super) struct Cache {
-    /// Each with its number of objects.
+    /// Each view with its object count.
     views: moka::sync::Cache<Audience, (SharedView, usize)>,
     lists: moka::sync::Cache<ListKey, Arc<List>>,
 }
@@ -56,7 +56,8 @@ impl Default for Cache {
     }
 }
 
-/// A minimum weight limits the number of entries. A maximum weight admits an oversized one, which is the most costly to build again.
+/// Builds an LRU cache. Weights are clamped: the minimum bounds the entry count, and the maximum admits an oversized entry, which
+/// is the most expensive to rebuild.
 fn lru<K, V>(entries_max: usize, size_max: usize, size: fn(&V) -> usize) -> moka::sync::Cache<K, V>
 where
     K: Eq + Hash + Send + Sync + 'static,
@@ -71,19 +72,18 @@ where
 }
 
 impl Cache {
-    /// A new view is empty.
     pub(super) fn view(&self, audience: &Audience) -> SharedView {
         self.views.get_with_by_ref(audience, Default::default).0
     }
 
-    /// Weighs a view again. One that was evicted meanwhile stays out, because it may have missed a call of [`Self::forget`].
+    /// Updates a view's weight. An evicted view is not reinserted, because it may have missed a call to [`Self::forget`].
     pub(super) fn set_view_size(&self, audience: Audience, objects: usize) {
         let entry = self.views.entry(audience);
         entry.and_compute_with(|cached| cached.map_or(Op::Nop, |cached| Op::Put((cached.into_value().0, objects))));
         self.views.run_pending_tasks();
     }
 
-    /// The cached list if the clock has not changed it, otherwise what `make` gives.
+    /// Returns the cached list if it is still valid at `now`, and otherwise builds one with `make`.
     pub(super) fn list(&self, key: ListKey, now: u64, make: impl FnOnce() -> List) -> Arc<List> {
         self.lists.get(&key).filter(|list| list.valid.contains(&now)).unwrap_or_else(|| {
             let list = Arc::new(make());
@@ -93,7 +93,6 @@ impl Cache {
         })
     }
 
-    /// Frees the lists of a view that has changed.
     pub(super) fn drop_lists(&self, client: &Client, view_digest: u64) {
         let outdated = self.lists.iter().filter(|(key, _)| key.view_digest == view_digest && key.client == *client);
         outdated.for_each(|(key, _)| self.lists.invalidate(&*key));
@@ -105,7 +104,7 @@ impl Cache {
         self.lists.run_pending_tasks();
     }
 
-    /// Drops the values of these objects, also where nobody asks for a list again.
+    /// Removes these objects' values from memory, including from views and lists that are never requested again.
     pub(super) fn forget(&self, objects: &BTreeSet<ObjectUuid>) {
         for (_, (shared, _)) in &self.views {
             let mut view = shared.lock();

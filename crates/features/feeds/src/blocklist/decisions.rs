@@ -1,4 +1,4 @@
-//! What operators have decided about the growth of each source. It is stored in the hub's database.
+//! Stores operators' decisions about the growth of each source in the hub's database.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,13 +11,13 @@ use serde::{Deserialize, Serialize};
 
 const KEY: &str = "growth";
 
-/// Times are POSIX seconds, and compare with the time at which a version was stored here.
+/// Times are POSIX seconds, and are compared with the time at which a version was stored here.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Decisions {
-    /// Rises with every change.
+    /// Incremented on every change.
     pub(super) revision: u64,
-    /// When a list with values was first served. Until then no device depends on the lists, and nothing waits.
+    /// When a non-empty list was first served. Until then no device depends on the lists, so growth is not limited.
     pub(super) in_use_since: Option<u64>,
     /// By hexadecimal hub id.
     sources: BTreeMap<String, Source>,
@@ -26,16 +26,16 @@ pub(super) struct Decisions {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Source {
-    /// What was stored up to this time is accepted, unless it is rejected.
+    /// Versions stored up to this time are accepted, unless they are in `rejected`.
     pub(super) accepted_until: u64,
     /// The operator's replacement for the automatic limit.
     pub(super) limit: Option<usize>,
-    /// By UUID: its versions that were stored after the first time, and up to the second.
+    /// Rejected versions by object UUID, as ranges of storage time (start exclusive, end inclusive).
     pub(super) rejected: BTreeMap<String, Vec<(u64, u64)>>,
 }
 
 impl Decisions {
-    /// What applies to a hub.
+    /// Returns the effective decisions for a source hub.
     pub(super) fn of(&self, hub: &HubId) -> Source {
         let source = self.sources.get(&hub.to_string()).cloned().unwrap_or_default();
         Source { accepted_until: source.accepted_until.max(self.in_use_since.unwrap_or(u64::MAX)), ..source }
@@ -69,7 +69,7 @@ impl DecisionStore {
         Self { values, cached: Mutex::default(), writing: Mutex::default() }
     }
 
-    /// Asks the database each time, because a gateway process is not told of changes.
+    /// Reads the database on every call, because a gateway process is not notified of changes.
     pub(super) fn read(&self) -> Result<Arc<Decisions>, ServiceError> {
         let Some(stored) = self.values.get(KEY)? else { return Ok(Arc::default()) };
         let mut cached = self.cached.lock();
@@ -82,7 +82,6 @@ impl DecisionStore {
         Ok(cached.1.clone())
     }
 
-    /// Stores a change durably.
     pub(super) fn change(&self, change: impl FnOnce(&mut Decisions)) -> Result<(), ServiceError> {
         let _writing = self.writing.lock();
         let mut decisions = Arc::unwrap_or_clone(self.read()?);

@@ -1,7 +1,7 @@
-//! Holds back a sudden growth of one source. A source is the hub that published an object, which its signature proves.
+//! Holds back new values when one source grows suddenly. A source is the hub that published and signed an object.
 //!
-//! The result follows from the objects that an account sees and from the stored decisions. So hidden objects change nobody's list, a
-//! restart changes nothing, and no value is served before it was counted.
+//! The result depends only on the objects that an account sees and on the stored decisions. Hidden objects and restarts therefore
+//! do not affect a list, and no value is served before it is counted.
 
 use std::collections::{HashSet, VecDeque};
 
@@ -15,11 +15,11 @@ use super::part::{Part, Standing};
 pub(super) const GROWTH_WINDOW_S: u64 = 86_400;
 /// New values that every source may add within the window.
 pub(super) const GROWTH_LIMIT_MIN: usize = 10_000;
-/// A larger source may add this part of its accepted values. Only TLP:CLEAR and TLP:GREEN count, so that all accounts get about the
-/// same limit.
+/// A large source may add its accepted value count divided by this. Only TLP:CLEAR and TLP:GREEN values count, so that all accounts
+/// get about the same limit.
 const GROWTH_LIMIT_DIVISOR: usize = 2;
 
-/// Sets the standing of each part of one source. `find_base` sets [`Part::base`].
+/// Marks each object of one source as listed, waiting or rejected. `find_base` sets [`Part::base`].
 pub(super) fn judge(
     parts: Vec<&mut Part>,
     source: &Source,
@@ -49,7 +49,7 @@ pub(super) fn judge(
     Ok(())
 }
 
-/// The new values that a source with these parts may add within the window. A value that it repeats counts once.
+/// Returns how many new values a source may add within the window. Duplicate values count once.
 pub(super) fn limit<'a>(parts: impl Iterator<Item = &'a Part>, source: &Source) -> usize {
     if let Some(limit) = source.limit {
         return limit;
@@ -63,8 +63,8 @@ pub(super) fn limit<'a>(parts: impl Iterator<Item = &'a Part>, source: &Source) 
     GROWTH_LIMIT_MIN.max(values.len() / GROWTH_LIMIT_DIVISOR)
 }
 
-/// Admits each part, oldest first, if its new values fit into the window. One that waits takes no room, so a small urgent event passes
-/// a large import.
+/// Admits objects, oldest first, whose new values fit within the window's limit. A waiting object uses none of the limit, so a
+/// small urgent event can overtake a large import.
 fn admit(accepted: &[&Part], recent: &[&mut Part], limit: usize) -> Vec<Standing> {
     let mut new: HashSet<&str> = recent.iter().flat_map(|part| part.added()).collect();
     for Part { table, .. } in accepted.iter().copied() {

@@ -1,4 +1,4 @@
-//! Merges the tables of a view into one sorted list, and decides on each value by all its reports.
+//! Merges a view's tables into one sorted list, assessing each value from all of its reports.
 
 use std::hint::black_box;
 use std::ops::Range;
@@ -13,16 +13,14 @@ use cresset_protocol::object::marking::Tlp;
 use super::part::{Part, Standing};
 use super::table::{Row, Table};
 
-/// Bytes that are hashed at a time.
 const DIGEST_BLOCK_BYTES: usize = 64 << 10;
-/// Rows that are loaded ahead of their use; they fit into the processor's first cache.
+/// Rows prefetched at a time, chosen to fit in the L1 cache.
 const PREFETCH_ROWS: usize = 128;
 
-/// Which values a list has, and how they are written.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Filter {
     pub(super) syntax: Syntax,
-    /// Empty for all.
+    /// The value types to include. Empty means all.
     pub(super) kinds: Vec<String>,
     pub(super) span_s: Option<u64>,
     pub(super) tlp: Tlp,
@@ -45,9 +43,9 @@ pub(super) struct List {
     pub(super) syntax: Syntax,
     pub(super) strictest: Tlp,
     pub(super) left_out: LeftOut,
-    /// Of the entries; the same in every process.
+    /// A digest of the entries, identical in every process.
     pub(super) digest: [u8; 32],
-    /// The times at which the clock has not changed it.
+    /// The period during which no entry expires or becomes valid.
     pub(super) valid: Range<u64>,
     tables: Vec<Arc<Table>>,
     entries: Vec<Position>,
@@ -59,10 +57,9 @@ struct Position {
     row: u32,
 }
 
-/// The first bytes of a value, which decide most comparisons without a look at its table.
+/// The first 16 bytes of a value, which settle most comparisons without reading its table.
 type Prefix = (u64, u64);
 
-/// One report of the value that is being decided.
 #[derive(Clone, Copy)]
 struct Candidate<'a> {
     position: Position,
@@ -78,7 +75,7 @@ impl Filter {
         self.kinds.is_empty() || self.kinds.iter().any(|wanted| wanted == kind)
     }
 
-    /// A report without rules still counts for the score of a value that has some.
+    /// Whether a row is relevant. For Suricata, a row that yields no rule still counts towards its value's score.
     fn concerns(&self, row: &Row) -> bool {
         self.has_kind(row.form.kind()) && (self.syntax == Syntax::Suricata || row.form.variant(self.syntax).is_some())
     }
@@ -93,7 +90,7 @@ impl List {
         };
         let value = |position: Position| locate(position).map(|(part, row)| (part.table.text(row), row.form.kind()));
         let mut sorted = positions(&parts, filter);
-        // The stable sort merges the runs that the tables already are.
+        // Each table is already sorted, and the stable sort merges such runs efficiently.
         sorted.sort_by(|one, other| one.0.cmp(&other.0).then_with(|| value(one.1).cmp(&value(other.1))));
         let mut list = Self {
             syntax: filter.syntax,
@@ -145,7 +142,7 @@ impl List {
         self.entries.len()
     }
 
-    /// Its memory, without the tables.
+    /// Memory used by the list, excluding the shared tables.
     pub(super) fn bytes(&self) -> usize {
         size_of_val(self.entries.as_slice()) + size_of_val(self.tables.as_slice())
     }
@@ -154,7 +151,6 @@ impl List {
         self.tables.iter().map(|table| &table.object.uuid)
     }
 
-    /// Appends the lines of up to `count` entries.
     pub(super) fn write(&self, first: usize, count: usize, lines: &mut String) {
         let entries = self.entries.get(first..).unwrap_or_default();
         for positions in entries.get(..count).unwrap_or(entries).chunks(PREFETCH_ROWS) {
@@ -165,7 +161,7 @@ impl List {
         }
     }
 
-    /// Neighbours in a list lie in different tables, so each row is a cache miss. In a loop that does nothing else, the misses overlap.
+    /// Loads rows into the CPU cache. Adjacent entries are in different tables, and a tight loop lets the misses overlap.
     fn prefetch<'a>(&'a self, positions: impl IntoIterator<Item = &'a Position>) {
         black_box(self.rows(positions).map(|(table, row)| table.text(row).len()).sum::<usize>());
     }
@@ -180,7 +176,7 @@ impl List {
         })
     }
 
-    /// Adds the entries of one value, or counts why it has none.
+    /// Adds the entries for one value, or counts it under the reason for its exclusion.
     fn decide(&mut self, candidates: &mut Vec<Candidate<'_>>, filter: &Filter, now: u64) {
         let released = candidates.iter().filter(|it| it.standing == Standing::Listed);
         let assessment = assess(released.map(|it| (it.hub, it.report)), now);
@@ -227,7 +223,7 @@ impl List {
     }
 }
 
-/// The digest of a list's entries, made while they are chosen.
+/// Incrementally hashes a list's entries.
 #[derive(Default)]
 struct Digest {
     chained: [u8; 32],
@@ -237,7 +233,7 @@ struct Digest {
 impl Digest {
     fn add(&mut self, table: &Table, row: &Row, syntax: Syntax) {
         let pattern = if syntax == Syntax::Suricata { table.pattern(row) } else { "" };
-        // No UTF-8 text has the byte 0xFF.
+        // 0xFF is a safe separator, because it never occurs in UTF-8.
         for field in [table.text(row), pattern] {
             self.block.extend_from_slice(field.as_bytes());
             self.block.push(u8::MAX);

@@ -1,4 +1,4 @@
-//! Watches the growth of all sources for the operators, and carries out their decisions.
+//! Monitors the growth of all sources, and applies operators' decisions.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,19 +21,19 @@ use super::service::BlockLists;
 use super::status::{BlockListStatus, GrowthOrder, SourceStatus, WaitingObject};
 use super::view::View;
 
-/// Shortest and longest time between two checks. In between, checks take at most a fifth of the time.
+/// Bounds of the pause between checks. Within them, checks use at most a fifth of the time.
 const CHECK_PAUSE_MIN: Duration = Duration::from_secs(1);
 const CHECK_PAUSE_MAX: Duration = Duration::from_secs(60);
 const CHECK_PAUSE_FACTOR: u32 = 4;
-/// Ordinary growth is recorded as accepted in steps of this time.
+/// Granularity with which normal growth is recorded as accepted.
 const ACCEPT_STEP_S: u64 = 3_600;
-/// Waiting objects that are named for each source.
+/// Maximum number of waiting objects listed per source.
 const NAMED_OBJECTS_MAX: usize = 20;
-/// The newest objects that tell whether PAP keeps everything out.
+/// Number of recent objects sampled to detect that PAP excludes all indicators.
 const PAP_SAMPLE: usize = 100;
 
 impl BlockLists {
-    /// The state now.
+    /// Returns the current status of all sources.
     pub fn status(&self) -> Result<BlockListStatus, ServiceError> {
         let request = Arc::new(());
         let sources =
@@ -42,12 +42,12 @@ impl BlockLists {
         Ok(BlockListStatus { in_use_since: self.decisions.read()?.in_use_since, withheld_by_pap, sources })
     }
 
-    /// The sources with values that waited at the last check, which follows each change within seconds. It does not block.
+    /// Returns the sources that had waiting values at the last check, which runs soon after each change. Does not block.
     pub fn waiting(&self) -> Vec<SourceStatus> {
         self.waiting.lock().clone()
     }
 
-    /// Whether growth keeps a value of an object, in canonical form, out of the own organisation's lists.
+    /// Returns whether the growth limit keeps an object's `value` (in canonical form) out of the hub's own block lists.
     pub fn standing(&self, object: &ObjectUuid, value: &str) -> Result<Standing, ServiceError> {
         let request = Arc::new(());
         let find = |view: &View| {
@@ -73,7 +73,7 @@ impl BlockLists {
         Ok(is_withheld)
     }
 
-    /// Carries out an order, durably. Returns the source's domain, and the number of values that the order listed or rejected.
+    /// Applies and stores an operator's decision. Returns the source's domain and the number of values accepted or rejected.
     pub fn order(&self, source: &str, order: GrowthOrder) -> Result<(String, usize), ServiceError> {
         let membership = self.context.hub.membership();
         let now = self.now();
@@ -87,7 +87,7 @@ impl BlockLists {
         };
         let (before, waiting) = self.with_own_view(Arc::downgrade(&request), read)?.unwrap_or_default();
         if order == GrowthOrder::Reject && waiting.is_empty() {
-            let error = ServiceError::usage(format!("no values of {} wait", hub.domain));
+            let error = ServiceError::usage(format!("no values of {} are waiting", hub.domain));
             return Err(error.hint("to keep a listed value out, run `cresset benign add`"));
         }
         self.decisions.change(|decisions| {
@@ -103,7 +103,7 @@ impl BlockLists {
                     for (uuid, stored) in &waiting {
                         source.rejected.entry(uuid.hyphenated()).or_default().push((accepted_until, *stored));
                     }
-                    // What arrives later in this second has not been judged.
+                    // Exclude the current second, in which unreviewed objects may still arrive.
                     source.accept_until(now.saturating_sub(1));
                 }
                 GrowthOrder::Limit(limit) => source.limit = limit,
@@ -118,7 +118,7 @@ impl BlockLists {
         Ok((hub.domain.clone(), values))
     }
 
-    /// The background work. Lists are right without it.
+    /// Runs the background tasks. The lists are correct without them.
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
         let follower = self.context.access.follower("blocklists");
         let forget = |removals: &[Removal]| -> Result<(), ServiceError> {
@@ -146,7 +146,7 @@ impl BlockLists {
                 Some(Ok(Err(error))) => tracing::warn!(%error, "cannot check the growth of block lists"),
                 Some(_) => {}
                 None => {
-                    // It keeps the database open until it ends.
+                    // Cancel the check and wait for it, because it keeps the database open.
                     drop(request);
                     let _ = checking.await;
                     return;
@@ -163,8 +163,8 @@ impl BlockLists {
         }
     }
 
-    /// Reads new objects ahead of the requests for them. Records what has left the window as accepted, so that it is not judged again
-    /// when the source's older objects are gone.
+    /// Preloads new objects. Also records objects older than the growth window as accepted, so that they are not held back later
+    /// when the source's older objects are removed.
     pub(super) fn check(&self, request: Weak<()>) -> Result<(), ServiceError> {
         let now = self.now();
         let decisions = self.decisions.read()?;
@@ -187,7 +187,7 @@ impl BlockLists {
         }
     }
 
-    /// `None` while nobody uses the lists, so that such a hub spends no memory on them.
+    /// Calls `read` on the refreshed view of the hub's own organisation. Returns `None` if the lists are unused, to save memory.
     fn with_own_view<T>(&self, request: Weak<()>, read: impl FnOnce(&View) -> T) -> Result<Option<T>, ServiceError> {
         if self.decisions.read()?.in_use_since.is_none() {
             return Ok(None);
@@ -204,7 +204,8 @@ impl BlockLists {
         self.context.access.reader(principal, Output::machine(Surface::BlockList, Marks::None), request)
     }
 
-    /// Also updates [`Self::waiting`]. A limit takes a pass over all values, so without `all_limits` it is 0 unless values wait.
+    /// Summarises each source and updates [`Self::waiting`]. Computing a limit scans all values, so without `all_limits` it is left
+    /// at 0 for sources with nothing waiting.
     fn sources(&self, view: &View, all_limits: bool) -> Vec<SourceStatus> {
         let membership = self.context.hub.membership();
         let status = |(hub, parts): (HubId, Vec<&Part>)| {
@@ -222,7 +223,11 @@ impl BlockLists {
         for new in waiting.iter().filter(|new| earlier.iter().all(|known| known.source != new.source)) {
             let source = new.source.as_str();
             let values = new.waiting;
-            tracing::warn!(source, values, "new values for block lists wait; run `cresset blocklist status`");
+            tracing::warn!(
+                source,
+                values,
+                "new block list values are waiting for approval; run `cresset blocklist status`"
+            );
         }
         sources
     }
@@ -236,7 +241,7 @@ fn by_source(view: &View) -> BTreeMap<HubId, Vec<&Part>> {
     all
 }
 
-/// Without name and limit.
+/// Counts a source's values. The caller sets `source` and `limit`.
 fn summarise(parts: &[&Part]) -> SourceStatus {
     let mut status = SourceStatus::default();
     for part in parts {

@@ -1,4 +1,4 @@
-//! Finds out whether PAP is why a list is empty.
+//! Detects whether a list is empty because of PAP.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use cresset_provenance::StoreError;
 
 use super::table::Table;
 
-/// The sorts of value that an object has for block lists, without the values.
+/// The types and labels of an object's blockable values, without the values themselves.
 struct Sorts(BTreeSet<(Form, Tlp)>);
 
 impl Memo for Sorts {
@@ -23,12 +23,12 @@ impl Memo for Sorts {
 pub(super) struct Probe<'a, F> {
     pub(super) formats: &'a Formats,
     pub(super) guard: &'a Guard,
-    /// Whether the list would take such a value.
+    /// Whether the list would include a value of this type and label.
     pub(super) wants: F,
 }
 
 impl<F: Fn(Form, Tlp) -> bool> Probe<'_, F> {
-    /// Whether the reader may read a wanted value in an object, and PAP keeps all of them out.
+    /// Whether the object has matching values that the reader may read, but PAP excludes all of them.
     pub(super) fn is_withheld(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<bool, StoreError> {
         let lenient = reader.without_pap();
         let Some(readable) = lenient.visibility(handle)?.grant() else { return Ok(false) };

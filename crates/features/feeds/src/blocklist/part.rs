@@ -12,23 +12,23 @@ use super::table::{Row, Table};
 /// Whether the values that a version adds are in the lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Standing {
-    /// They are, as far as they are fit for detection.
+    /// The values are listed if they qualify for detection.
     Listed,
-    /// They wait for an operator. The number counts those that are new for the source.
+    /// The values await an operator's decision. Contains the number that are new for the source.
     Waiting(usize),
-    /// An operator has rejected them.
+    /// An operator has rejected the values.
     Rejected,
 }
 
 /// The last accepted version of an object. Its values stay listed while a later version waits.
 pub(super) struct Base {
-    /// The revision of the decisions by which it was chosen.
+    /// The revision of the decisions under which this version was selected.
     pub(super) revision: u64,
-    /// `None` if there is none.
+    /// `None` if no version has been accepted.
     pub(super) version: Option<ObjectRef>,
-    /// For each row of the current version, whether this one has its value too. Empty if there is none.
+    /// For each row of the current version, whether the accepted version has the same value. Empty without an accepted version.
     pub(super) has_row: Box<[bool]>,
-    /// When the first version that still has to be judged was stored, and its position in its log.
+    /// The storage time and log index of the first version that is not yet accepted.
     pub(super) arrival: (u64, u64),
 }
 
@@ -44,13 +44,12 @@ pub(super) struct Part {
 }
 
 impl Part {
-    /// The report of a row, with its sightings.
     pub(super) fn report(&self, at: usize, row: &Row) -> Report {
         let found = self.sighted.binary_search_by_key(&at, |(at, _)| *at).ok();
         found.and_then(|found| self.sighted.get(found)).map_or(row.report, |(_, report)| *report)
     }
 
-    /// Its place among the objects of its source. An edit keeps it, so that what waits behind the object does not move up.
+    /// The object's position in its source's admission order. An edit keeps it, so that later waiting objects do not move up.
     pub(super) fn arrival(&self) -> (u64, u64) {
         self.base.as_ref().map_or((self.stored, self.table.object.index.0), |base| base.arrival)
     }
@@ -70,7 +69,6 @@ impl Part {
         self.listable().filter(|(_, is_in_base)| !is_in_base).map(|(row, _)| self.table.text(row))
     }
 
-    /// Hashes everything that lists depend on.
     pub(super) fn hash_content(&self, state: &mut impl Hasher) {
         let base = self.base.as_ref().filter(|_| self.standing != Standing::Listed).and_then(|base| base.version);
         (self.table.id, &self.sighted, self.standing, base).hash(state);

@@ -13,10 +13,10 @@ use futures::{StreamExt, stream};
 
 use super::list::List;
 
-/// Entries that are written at a time, and chunks that are written ahead of the client.
+/// Entries per body chunk, and the number of chunks rendered ahead of the client.
 const CHUNK_ENTRIES: usize = 2_048;
 const CHUNKS_AHEAD: usize = 2;
-/// What those chunks take as Suricata rules.
+/// Memory used by the buffered chunks when rendered as Suricata rules.
 const CHUNKS_BYTES: usize = 6 << 20;
 /// A shorter list is written at once, and gets a `Content-Length`.
 const STREAMED_ENTRIES_MIN: usize = 8_192;
@@ -38,7 +38,7 @@ impl Answer<'_> {
         let list = self.list;
         let comments = notices.iter().filter(|_| self.has_comments).map(|notice| list.syntax.comment(notice));
         let comments: String = comments.collect();
-        // Weak, because it leaves out the serial number of a zone.
+        // The ETag is weak, because it ignores the serial number of an RPZ zone.
         let digest = NATIVE.digest(&[list.digest.as_slice(), comments.as_bytes()]);
         let etag = format!("\"{:032x}\"", u128::from_be_bytes(digest.first_chunk().copied().unwrap_or_default()));
         let is_known = self.known_etags.iter().any(|known| known.to_str().is_ok_and(|known| known.contains(&etag)));
@@ -68,7 +68,7 @@ impl Answer<'_> {
         response
     }
 
-    /// Why the list is empty or incomplete. They count only what the account may read, and name no source, which may be anonymous.
+    /// Explains why the list is empty or incomplete. Counts only visible values, and names no source, which may be anonymous.
     fn notices(&self) -> Vec<String> {
         let left_out = &self.list.left_out;
         let mut notices = Vec::new();
@@ -86,7 +86,7 @@ impl Answer<'_> {
             notices.extend(reasons.into_iter().filter_map(counted));
             if notices.len() == 1 && left_out.waiting == 0 {
                 notices.push(
-                    "This account sees no indicator for detection that fits the format and the parameters.".to_owned(),
+                    "This account sees no detection indicator that matches the format and the parameters.".to_owned(),
                 );
             }
         }

@@ -1,4 +1,4 @@
-//! Makes the block list for a request, from the caches as far as they are current.
+//! Builds the block list for a request, reusing cached data that is still current.
 
 use std::sync::Arc;
 
@@ -25,9 +25,9 @@ pub struct BlockLists {
     pub(super) context: GatewayContext,
     pub(super) cache: Cache,
     pub(super) decisions: DecisionStore,
-    /// What the own organisation's systems may block: operators decide on this.
+    /// The view for the hub's own organisation, on which operators base their decisions.
     pub(super) own_view: Mutex<View>,
-    /// The sources with values that waited when `own_view` was last refreshed.
+    /// The sources that had waiting values when `own_view` was last refreshed.
     pub(super) waiting: Mutex<Vec<SourceStatus>>,
     tables: Tables,
 }
@@ -51,7 +51,7 @@ impl BlockLists {
         let shared = self.cache.view(&audience);
         let mut view = shared.lock();
         let earlier = view.digest;
-        // The request may have waited for the view, and must not take it back to an older policy.
+        // Refresh the reader too: after waiting for the lock, it could otherwise revert the view to an older policy.
         let refreshed = self.refresh(&mut view, &reader.refreshed());
         self.cache.set_view_size(audience, view.parts.len());
         refreshed?;
@@ -74,7 +74,7 @@ impl BlockLists {
         Ok(list)
     }
 
-    /// Whether the reader may read a value that the filter wants, and PAP keeps it out.
+    /// Whether PAP excludes a value that matches `filter` and that the reader may read.
     pub(super) fn is_withheld_by_pap(&self, reader: &Reader<'_>, filter: &Filter) -> Result<bool, ServiceError> {
         let wants = |form: Form, tlp: Tlp| {
             tlp <= filter.tlp && filter.has_kind(form.kind()) && form.variant(filter.syntax).is_some()
@@ -99,7 +99,7 @@ impl BlockLists {
         self.context.hub.now().0
     }
 
-    /// A gateway process cannot write: it then repeats the request at the writer. On a full disk, the list is served all the same.
+    /// Records the first use. A read-only gateway process forwards the request to the writer, and a full disk is ignored.
     fn mark_in_use(&self, now: u64) -> Result<(), ServiceError> {
         if self.decisions.read()?.in_use_since.is_none()
             && let Err(error) = self.decisions.change(|it| it.in_use_since = it.in_use_since.or(Some(now)))

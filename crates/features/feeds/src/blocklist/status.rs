@@ -1,8 +1,8 @@
-//! What operators are told about the block lists, and what they can order.
+//! Block list status reports and operator decisions.
 
 use serde::{Deserialize, Serialize};
 
-/// The state of a hub's block lists, as its own organisation gets them.
+/// The status of the block lists served to the hub's own organisation.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct BlockListStatus {
     /// When a list with values was first served, in POSIX seconds. Before that, growth is not limited and `sources` is empty.
@@ -16,28 +16,28 @@ pub struct BlockListStatus {
 /// What one hub adds to the block lists. A value counts once for each of its indicators, also if it has expired.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct SourceStatus {
-    /// Its domain; its id if the roster lacks it.
+    /// The hub's domain, or its id if it is not in the roster.
     pub source: String,
-    /// Values that neither wait nor are rejected.
+    /// The number of values that are neither waiting nor rejected.
     pub values: usize,
-    /// New values that it may add within a day.
+    /// The number of new values that the source may add per day.
     pub limit: usize,
     /// New values that wait for an operator.
     pub waiting: usize,
-    /// The largest objects with such values.
+    /// The objects with the most waiting values.
     pub waiting_objects: Vec<WaitingObject>,
     /// Values that an operator has rejected.
     pub rejected: usize,
 }
 
-/// An object whose new values wait.
+/// An object whose new values await an operator's decision.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct WaitingObject {
     /// Its UUID.
     pub uuid: String,
     /// When it was stored, in POSIX seconds.
     pub stored: u64,
-    /// Its values that are new for the source.
+    /// The number of its values that are new for the source.
     pub values: usize,
 }
 
@@ -45,12 +45,12 @@ pub struct WaitingObject {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum GrowthOrder {
-    /// Lists what waits.
+    /// Adds the waiting values to the lists.
     Accept,
-    /// Lists what waits and what was rejected.
+    /// Adds the waiting and the previously rejected values to the lists.
     AcceptRejected,
-    /// Keeps what waits out of the lists. Later versions of those objects are judged again.
+    /// Keeps the waiting values out of the lists. Later versions of their objects are evaluated again.
     Reject,
-    /// Sets the new values that the source may add within a day; `None` for the automatic limit.
+    /// Sets the source's daily limit of new values. `None` restores the automatic limit.
     Limit(Option<usize>),
 }

@@ -1,4 +1,4 @@
-//! The values of one object in a compact, sorted form, shared by all accounts that see the same of it.
+//! One object's values in compact, sorted form, shared by all accounts with the same view of the object.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,22 +17,22 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRef;
 use parking_lot::Mutex;
 
-/// Objects that can be opened at a time without two requests opening the same one.
+/// Number of lock stripes. The locks keep two requests from opening the same object at once.
 const STRIPES: usize = 16;
 
 static NEXT_ID: AtomicU64 = AtomicU64::new(0);
 
-/// One value of one indicator. Its text and pattern follow each other in the table's text.
+/// One value of one indicator. Its text and pattern are stored consecutively in the table's `texts`.
 pub(super) struct Row {
     start: u32,
     text_len: u16,
     pattern_len: u16,
     pub(super) form: Form,
     pub(super) tlp: Tlp,
-    /// Whether the guard keeps it out of every list.
+    /// Whether the allowlist of benign values excludes it from every list.
     pub(super) is_benign: bool,
     pub(super) indicator: ObjectUuid,
-    /// Without sightings.
+    /// The indicator's report, before sightings are applied.
     pub(super) report: Report,
 }
 
@@ -44,7 +44,7 @@ pub(super) struct Table {
     pub(super) is_anonymous: bool,
     /// Sorted by text.
     pub(super) rows: Box<[Row]>,
-    /// Rows that are not benign.
+    /// The number of rows that are not benign.
     pub(super) listable: usize,
     texts: Box<str>,
 }
@@ -67,10 +67,10 @@ impl Table {
             let report = Report::of(&indicator, handle.stored);
             let has_benign = guard.check_indicator(&indicator).is_some();
             for Value { text, pattern, form } in values(&indicator) {
-                // A bad domain often resolves to a shared address, and is listed without it.
+                // A malicious domain often resolves to a benign shared address. List the domain without the address.
                 let is_benign =
                     has_benign && (indicator.observables.len() < 2 || guard.check(&Observable::read(&text)).is_some());
-                // Nothing that a network shows is 64 KiB long.
+                // Skip values over 64 KiB, which never occur in network traffic.
                 if let (Ok(start), Ok(text_len), Ok(pattern_len)) =
                     (u32::try_from(texts.len()), u16::try_from(text.len()), u16::try_from(pattern.len()))
                 {
@@ -81,7 +81,7 @@ impl Table {
             }
         }
         rows.sort_unstable_by(|one, other| one.text_in(&texts).cmp(other.text_in(&texts)));
-        // Lists read the rows in this order, so their texts follow it.
+        // Store the texts in row order, because lists read them in that order.
         let mut sorted = String::with_capacity(texts.len());
         for row in &mut rows {
             let start = row.start as usize;
@@ -99,32 +99,29 @@ impl Table {
         }
     }
 
-    /// [`Value::text`] of one of its rows.
     pub(super) fn text(&self, row: &Row) -> &str {
         row.text_in(&self.texts)
     }
 
-    /// [`Value::pattern`] of one of its rows.
     pub(super) fn pattern(&self, row: &Row) -> &str {
         let start = row.start as usize + usize::from(row.text_len);
         self.texts.get(start..start + usize::from(row.pattern_len)).unwrap_or_default()
     }
 
-    /// The position of a row with this text.
     pub(super) fn find(&self, text: &str) -> Option<usize> {
         self.rows.binary_search_by(|row| self.text(row).cmp(text)).ok()
     }
 }
 
-/// The version, what policy shows of it, and the generation of the guard.
+/// The object version, the digest of the access grant, and the generation of the benign allowlist.
 type Key = (ObjectRef, u64, u64);
 
-/// Finds the tables that are in use. It keeps none alive.
+/// A registry of weak references to the tables in use.
 #[derive(Default)]
 pub(super) struct Tables([Mutex<HashMap<Key, Weak<Table>>>; STRIPES]);
 
 impl Tables {
-    /// `None` if the object is hidden or unreadable. Policy is asked each time. It exports no TLP:RED, so there is no read to log.
+    /// Checks policy, and returns `None` if the object is hidden or unreadable. Logs no read, as TLP:RED is never exported.
     pub(super) fn get(
         &self,
         reader: &Reader<'_>,

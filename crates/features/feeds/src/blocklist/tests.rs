@@ -147,7 +147,7 @@ async fn last_and_min_score_follow_the_clock_and_the_last_sighting() {
     let list = async |query: &str| hub.get(&key, &format!("{TEXT}?{query}")).await.text();
     assert_eq!(list("min_score=0").await, "203.0.113.7\na.example\n");
     assert_eq!([list("last=1h").await, list("min_score=79").await], ["a.example\n"; 2]);
-    // Less than a checkpoint lasts, so only the lists themselves can notice.
+    // The reader's checkpoint is still valid after this time, so this tests the lists' own expiry.
     hub.hub.pass(DAY_S / 2);
     assert_eq!(
         [list("last=1h").await, list("min_score=79").await, list("min_score=30").await],
@@ -211,7 +211,7 @@ async fn an_empty_list_says_why_and_reveals_nothing_hidden() {
     let key = hub.account_of("Grid", AccountKind::Constituent, &[]);
     let commented = async || hub.get(&key, &format!("{TEXT}?comments=true")).await.text();
     let nothing = commented().await;
-    assert!(nothing.starts_with("# The list is empty.\n# This account sees no indicator"), "{nothing}");
+    assert!(nothing.starts_with("# The list is empty.\n# This account sees no detection indicator"), "{nothing}");
     assert!(!feeds.block_lists.status().unwrap().withheld_by_pap);
 
     hub.publish(MISP_MEDIA_TYPE, event(1, 1, "hidden.example", &["tlp:amber"])).await;

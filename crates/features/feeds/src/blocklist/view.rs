@@ -1,7 +1,7 @@
 //! The objects that one kind of account may block, kept current from the change feed.
 //!
-//! Every request refreshes its view first. The reader's checkpoint ends with a change of policy, roster or account, and with the first
-//! embargo or retention limit that runs out; policy is then asked about every object again, and only changed ones are opened.
+//! Every request first refreshes its view. The reader's checkpoint expires when policy, roster or account change, or when an
+//! embargo or retention period ends. Policy is then re-evaluated for every object, but only changed ones are reopened.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -19,15 +19,14 @@ use super::growth;
 use super::part::{Base, Part, Standing};
 use super::table::{Table, Tables};
 
-/// Values in a view, counted once for each indicator. Beyond it, the objects that were stored first are left out.
+/// Maximum number of values in a view, counted per indicator. Beyond it, the oldest objects are dropped.
 pub(super) const VALUES_MAX: usize = 5_000_000;
-/// The memory of an object beside its values, in values.
+/// The memory overhead of an object, expressed as a number of values.
 const OBJECT_WEIGHT: usize = 4;
 
 /// Keyed, so that nobody can construct two views with one digest.
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
-/// What a view is made from.
 pub(super) struct Inputs<'a> {
     pub(super) context: &'a GatewayContext,
     pub(super) reader: &'a Reader<'a>,
@@ -39,13 +38,13 @@ pub(super) struct Inputs<'a> {
 #[derive(Default)]
 pub(super) struct View {
     pub(super) parts: BTreeMap<ObjectUuid, Part>,
-    /// What the standings of the parts follow from.
+    /// The decisions from which the objects' listing statuses were computed.
     pub(super) decisions: Arc<Decisions>,
     /// Objects that were stored before this time did not fit; 0 if all did.
     pub(super) complete_since: u64,
     /// Equal for views that give the same lists.
     pub(super) digest: u64,
-    /// `None` until a refresh has ended. One that fails or is cancelled leaves its tables for the next.
+    /// `None` until a refresh completes. A failed or cancelled refresh keeps its tables for the next one.
     checkpoint: Option<Checkpoint>,
     guard_generation: u64,
     forgotten: BTreeSet<ObjectUuid>,
@@ -83,7 +82,7 @@ impl View {
         Ok(())
     }
 
-    /// Drops the values of an object from memory. The next refresh reads what is left of it.
+    /// Drops an object's values from memory. The next refresh reloads the object if it still exists.
     pub(super) fn forget(&mut self, object: &ObjectUuid) {
         if self.remove(object).is_some() {
             self.forgotten.insert(*object);
@@ -105,7 +104,7 @@ impl View {
         Ok(())
     }
 
-    /// Whether the object was or is in the view.
+    /// Reloads one object. Returns whether it was or now is in the view.
     fn update(
         &mut self,
         inputs: &Inputs<'_>,
@@ -113,7 +112,7 @@ impl View {
         handle: Option<ObjectHandle>,
     ) -> Result<bool, StoreError> {
         let handle = handle.filter(|handle| handle.stored.0 >= self.complete_since);
-        // Before the old part goes, which may be all that keeps its table.
+        // Load the new entry first, because the old one may hold the only reference to a reusable table.
         let new = handle.map_or(Ok(None), |handle| inputs.part(&handle))?;
         let old = self.remove(uuid);
         let Some(mut new) = new else { return Ok(old.is_some()) };
@@ -132,7 +131,7 @@ impl View {
         Some(part)
     }
 
-    /// Leaves out the oldest objects.
+    /// Drops the oldest objects until the view weighs at most `weight`.
     fn trim(&mut self, weight: usize) {
         let by_age: BTreeSet<(u64, ObjectUuid)> = self.parts.iter().map(|(uuid, part)| (part.stored, *uuid)).collect();
         for (stored, uuid) in by_age {
@@ -144,7 +143,7 @@ impl View {
         }
     }
 
-    /// Computes what depends on all parts together.
+    /// Reapplies the growth limits and recomputes the view's digest.
     fn settle(&mut self, inputs: &Inputs<'_>) -> Result<(), StoreError> {
         let mut by_source = BTreeMap::<HubId, Vec<&mut Part>>::new();
         for part in self.parts.values_mut() {

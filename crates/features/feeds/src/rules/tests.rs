@@ -127,7 +127,7 @@ fn the_largest_origin_loses_its_largest_files() {
     assert_eq!(kept(&[(1, 1, 80), (1, 2, 10), (2, 3, 30)]), [2, 3]);
     // Many small files do not displace the larger one of another hub.
     assert_eq!(kept(&[(1, 1, 25), (1, 2, 25), (1, 3, 25), (1, 4, 25), (2, 5, 45)]), [1, 2, 5]);
-    // Equal files need room once, and one stays as long as any of its origins has room.
+    // Identical files count once, and are kept if they fit into the share of any of their origins.
     assert_eq!(kept(&[(1, 1, 60), (2, 1, 60), (3, 2, 40)]), [1, 2]);
     assert_eq!(kept(&[(1, 1, 35), (1, 2, 35), (1, 3, 40), (2, 3, 40)]), [1, 3]);
 }

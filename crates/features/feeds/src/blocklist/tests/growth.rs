@@ -57,7 +57,7 @@ impl Bench {
         self.lists.check(Arc::downgrade(&request)).unwrap();
     }
 
-    /// Values that are listed, and that wait.
+    /// Returns the numbers of listed and of waiting values.
     async fn counts(&self) -> (usize, usize) {
         let list = self.hub.get(&self.key, TEXT).await;
         (list.text().lines().count(), list.header("x-waiting-count").parse().unwrap())
