@@ -23,18 +23,18 @@ use crate::page::{Page, Pager, Position};
 
 const LIMIT_DEFAULT: usize = 10_000;
 const LIMIT_MAX: usize = 100_000;
-/// Objects with indicators that are not valid yet, for one consumer.
+/// Maximum number of objects per consumer that are deferred because their indicators are not valid yet.
 const DEFERRED_MAX: usize = 5_000;
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct Options {
-    /// `X-Next-Cursor` of an earlier response, or `start`. With `consumer`, it moves that consumer there.
+    /// `X-Next-Cursor` from an earlier response, or `start`. With `consumer`, this resets the stored cursor.
     cursor: Option<String>,
-    /// A name under which the hub keeps the cursor for this account. It advances once a response is sent to its end.
+    /// A name under which the hub stores the cursor for this account. The cursor advances once a response is fully sent.
     consumer: Option<String>,
-    /// With `consumer`: begin with the previous response again, so that losing one loses nothing. Each event then comes twice.
+    /// With `consumer`: repeat the previous response's events first, in case it was lost. Each event is then sent twice.
     #[serde(default)]
     #[param(required = false)]
     overlap: bool,
@@ -49,16 +49,16 @@ pub(crate) struct Options {
 
 /// IntelMQ events, one per line, oldest first.
 ///
-/// Detection indicators of other formats come as events of type `blacklist` or `malware`. A new version of an object is sent whole.
-/// Indicators that are benign, not valid now, or false positives are left out. A `consumer` gets one when it becomes valid.
+/// Detection indicators of other formats become events of type `blacklist` or `malware`. An updated object is sent in full. Benign,
+/// currently invalid and false-positive indicators are omitted. A `consumer` receives an indicator once it becomes valid.
 #[utoipa::path(
     get,
     path = "/intelmq/events",
     tag = "IntelMQ",
     params(Options),
     responses((status = 200, description = "The events; empty if there are none.", content_type = "application/x-ndjson", body = String, headers(
-        ("X-Next-Cursor" = String, description = "Where to continue, now or later."),
-        ("X-More" = bool, description = "Whether there is more already."),
+        ("X-Next-Cursor" = String, description = "The cursor for the next request, which can be sent now or later."),
+        ("X-More" = bool, description = "Whether another page is available now."),
         ("X-Skipped-Elements-Count" = u64, description = "Indicators that are not fit for detection, or that IntelMQ has no field for.")
     )))
 )]
@@ -124,8 +124,8 @@ fn read_page(
     let mut cursor = options.cursor.as_ref().or(before.as_ref().map(|before| &before.next)).unwrap_or(&start);
     let mut page = page_at(cursor, room)?;
     if page.is_none() && before.is_some() {
-        // Nobody is there to read an error, and duplicates are better than a gap.
-        tracing::warn!("the cursor of an IntelMQ consumer is no longer valid: it starts again");
+        // Start over: an unattended collector cannot act on an error, and duplicates are better than a gap.
+        tracing::warn!("the cursor of an IntelMQ consumer is no longer valid; restarting from the beginning");
         cursor = &start;
         page = page_at(cursor, room)?;
     }
@@ -135,7 +135,9 @@ fn read_page(
     page.more |= due.more;
     due.deferred.append(&mut page.deferred);
     if due.deferred.len() > DEFERRED_MAX {
-        tracing::warn!("an IntelMQ consumer waits for over {DEFERRED_MAX} objects: it misses those that start last");
+        tracing::warn!(
+            "an IntelMQ consumer has over {DEFERRED_MAX} deferred objects; dropping those that become valid last"
+        );
     }
     let deferred = (deferred, due.deferred.into_iter().take(DEFERRED_MAX).collect());
     let progress = Progress { previous: (cursor.clone(), page.events), next: page.next.to_string(), deferred };
@@ -146,7 +148,7 @@ fn read_page(
     Ok((page, progress))
 }
 
-/// A body that saves the consumer's progress after its last chunk, which a client that has gone never asks for.
+/// Builds a body that saves the consumer's progress after the last chunk, so a disconnected client does not advance.
 fn advancing(mut text: Bytes, consumer: (Consumer, Progress)) -> Body {
     let mut unsaved = Some(consumer);
     Body::from_stream(futures::stream::iter(std::iter::from_fn(move || {
@@ -155,7 +157,7 @@ fn advancing(mut text: Bytes, consumer: (Consumer, Progress)) -> Body {
         }
         let (consumer, progress) = unsaved.take()?;
         if let Err(error) = consumer.save(&progress) {
-            tracing::warn!(%error, "the cursor of an IntelMQ consumer cannot be saved: it gets the same events again");
+            tracing::warn!(%error, "cannot save the cursor of an IntelMQ consumer; it will receive the same events again");
         }
         None
     })))

@@ -1,4 +1,4 @@
-//! Positions that the hub remembers, because IntelMQ's HTTP collector asks for the same URL every time.
+//! Server-side cursors, needed because IntelMQ's HTTP collector requests the same URL every time.
 
 use std::collections::BTreeSet;
 
@@ -17,16 +17,16 @@ const PER_ACCOUNT_MAX: usize = 32;
 /// How far a consumer has read.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Progress {
-    /// The cursor at which its last page began, and the events on that page.
+    /// The start cursor and event count of the last page.
     pub(crate) previous: (String, usize),
-    /// The cursor after that page.
+    /// The cursor after the last page.
     pub(crate) next: String,
-    /// What was deferred before that page, and after it.
+    /// The deferred indicators before and after the last page.
     #[serde(default)]
     pub(crate) deferred: (BTreeSet<Deferred>, BTreeSet<Deferred>),
 }
 
-/// A named position of one account.
+/// A named server-side cursor of one account.
 pub(crate) struct Consumer {
     stored: KeyValues,
     name: String,
@@ -36,7 +36,9 @@ impl Consumer {
     pub(crate) fn new(storage: &Storage, account: AccountId, name: &str) -> Result<Self, HttpError> {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
         if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {
-            return Err(HttpError::bad_request("`consumer` takes up to 64 letters, digits, `-`, `_` and `.`."));
+            return Err(HttpError::bad_request(
+                "`consumer` must consist of 1 to 64 letters, digits, `-`, `_` and `.`.",
+            ));
         }
         Ok(Self {
             stored: storage.key_values(Dataset::IntelMqConsumers).below(&format!("{account}/")),
@@ -44,7 +46,7 @@ impl Consumer {
         })
     }
 
-    /// `None` for a new one.
+    /// Loads the stored progress, or returns `None` for a new consumer.
     pub(crate) fn progress(&self) -> Result<Option<Progress>, HttpError> {
         let stored = self.stored.get(&self.name)?;
         if stored.is_none() && self.stored.names("")?.len() >= PER_ACCOUNT_MAX {
@@ -54,7 +56,7 @@ impl Consumer {
         Ok(stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
     }
 
-    /// Not synced: a crash repeats events, and loses none.
+    /// Saves the progress without syncing. A crash can then repeat events, but not lose them.
     pub(crate) fn save(&self, progress: &Progress) -> Result<(), StoreError> {
         self.stored.set(&self.name, &serde_json::to_vec(progress).unwrap_or_default())
     }

@@ -27,12 +27,12 @@ use crate::spool::{GROUPS_PER_ACCOUNT_MAX, Group, Spool};
 
 /// Largest request after decompression: about 50,000 events.
 const BODY_BYTES_MAX: usize = 32 << 20;
-/// Requests that are parsed and stored at a time.
+/// Maximum number of requests processed concurrently.
 const CONCURRENT_MAX: usize = 4;
-/// Rejected events that a response names.
+/// Maximum number of rejected events listed in a response.
 const LISTED_MAX: usize = 1_000;
 
-/// Takes events into the spool.
+/// Validates posted events and adds them to the spool.
 pub(crate) struct Intake {
     hub: HubInfo,
     suppressions: Arc<Suppressions>,
@@ -44,26 +44,26 @@ pub(crate) struct Intake {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct Options {
-    /// Send each event about a victim whose `source.geolocation.cc` is another member's to that country's hub alone, as TLP:AMBER.
-    /// Stricter events stay. For accounts of the hub's own organisation that publish.
+    /// Send each victim event whose `source.geolocation.cc` is another member's country only to that country's hub, as TLP:AMBER.
+    /// Events with a stricter label are not routed. Requires a publishing account of the hub's own organisation.
     #[serde(default)]
     #[param(required = false)]
     route_victims: bool,
 }
 
-/// What became of the events of a request.
+/// The result of submitting events.
 #[derive(Debug, Default, Serialize, ToSchema)]
 #[schema(as = IntelMqReceipt)]
 pub(crate) struct Receipt {
     /// Events that are on disk and will be published, or reviewed if the account only contributes.
     accepted: usize,
-    /// Those of them that go to the hub of their victim's country.
+    /// Accepted events that are routed to the hub of the victim's country.
     routed: usize,
     /// Events that were collected from a hub, and so are shared already.
     skipped: usize,
     /// Invalid events.
     rejected: usize,
-    /// The first 1,000 of them.
+    /// The errors of the first 1,000 invalid events.
     errors: Vec<Rejection>,
 }
 
@@ -79,7 +79,6 @@ struct Rejection {
     cause: String,
 }
 
-/// A valid event with its position.
 struct Posted {
     event: usize,
     line: usize,
@@ -88,7 +87,7 @@ struct Posted {
 
 /// Submits IntelMQ events: one, an array, or one per line.
 ///
-/// They are published within seconds, or minutes under a steady stream, in batches by feed. An invalid event fails alone.
+/// Events are batched by feed and published within seconds, or minutes under steady load. Invalid ones are rejected individually.
 #[utoipa::path(
     post,
     path = "/intelmq/events",
@@ -110,7 +109,9 @@ pub(crate) async fn post(
     body: Body,
 ) -> Result<(StatusCode, Json<Receipt>), HttpError> {
     if !caller.may_write() {
-        return Err(HttpError::forbidden("This account reads. The hub's operator can let it contribute or publish."));
+        return Err(HttpError::forbidden(
+            "This account is read-only. The hub's operator can let it contribute or publish.",
+        ));
     }
     let Query(Options { route_victims }) = options.map_err(|error| HttpError::bad_request(error.body_text()))?;
     if route_victims && !(caller.publishes && matches!(caller.kind, ClientKind::Organisation | ClientKind::Person)) {
@@ -139,7 +140,7 @@ impl Intake {
         let mut receipt = Receipt::default();
         let groups = self.read(account, body, route_victims, &mut receipt)?;
         if groups.len() > GROUPS_PER_ACCOUNT_MAX {
-            let message = format!("The events are of more than {GROUPS_PER_ACCOUNT_MAX} feeds: send them in parts.");
+            let message = format!("The events belong to more than {GROUPS_PER_ACCOUNT_MAX} feeds: send them in parts.");
             return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
         }
         let mut chunks = Vec::new();
@@ -225,7 +226,7 @@ fn runs(mut events: &[Posted]) -> impl Iterator<Item = &[Posted]> {
     })
 }
 
-/// Rejects the events for which the publisher would refuse their whole batch: classified and erased ones must not reach the disk.
+/// Bisects `events` to reject those that would fail the whole batch. Classified and erased data must not reach the disk.
 fn keep_publishable<'p>(
     group: &Group,
     events: &'p [Posted],

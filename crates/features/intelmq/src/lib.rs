@@ -1,4 +1,4 @@
-//! The IntelMQ gateway: takes events from IntelMQ's REST API output, and serves events to its HTTP collector.
+//! The IntelMQ gateway: accepts events from IntelMQ's REST API output, and serves events to its HTTP collector.
 //!
 //! An event is acknowledged once it is in the encrypted spool, and published later in a batch with others of its account and feed. The
 //! IntelMQ code that needs no I/O is in `cresset_interop::intelmq`.
@@ -35,7 +35,7 @@ use crate::intake::Intake;
 use crate::release::Releaser;
 use crate::spool::Spool;
 
-/// Between looks at a spool in which nothing is due.
+/// Polling interval while no batch in the spool is due.
 const IDLE_PAUSE: Duration = Duration::from_millis(500);
 
 /// `POST` and `GET /intelmq/events`, and the task that publishes what was posted.
@@ -46,7 +46,7 @@ pub struct IntelMqGateway {
 }
 
 impl IntelMqGateway {
-    /// The spool is read when it is first used.
+    /// Creates the gateway. The spool is loaded on first use.
     pub fn new(context: &GatewayContext) -> Self {
         let spool = Arc::new(Spool::new(context.storage.queue(Dataset::IntelMqSpool)));
         Self {
@@ -56,7 +56,7 @@ impl IntelMqGateway {
         }
     }
 
-    /// The description of its routes, without a running hub.
+    /// Returns the OpenAPI description of the routes. Needs no running hub.
     pub fn describe() -> OpenApi {
         intake_routes().into_openapi().merge_from(collector_routes().into_openapi())
     }
@@ -87,7 +87,7 @@ impl HubFeature for IntelMqGateway {
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            // A batch that is under way is finished first.
+            // Check for shutdown only between batches.
             while !stop.is_cancelled() {
                 if !self.releaser.release_next().await {
                     stop.run_until_cancelled(tokio::time::sleep(IDLE_PAUSE)).await;

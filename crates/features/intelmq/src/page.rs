@@ -11,21 +11,20 @@ use cresset_interop::indicator::Indicator;
 use cresset_interop::intelmq::export_identified;
 use cresset_protocol::ids::ObjectUuid;
 
-/// A page ends with the event that takes it beyond this size.
+/// A page ends once it reaches this size.
 const PAGE_BYTES_MAX: usize = 24 << 20;
-/// Objects that are opened for one page.
+/// Maximum number of objects opened for one page.
 const PAGE_OBJECTS_MAX: usize = 5_000;
 
-/// A place in the stream. Its text is the cursor that clients see.
+/// A position in the event stream. Clients see its string form as the cursor.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Position {
-    /// The reader's cursor after the last object that is complete.
+    /// The reader's cursor after the last fully sent object.
     after: Option<String>,
-    /// The version that comes next, and how many of its events were sent or left out.
+    /// The partly sent object version, and how many of its events were sent or skipped.
     within: Option<(String, usize)>,
 }
 
-/// The text of the first position.
 const START: &str = "start";
 
 impl fmt::Display for Position {
@@ -48,7 +47,7 @@ impl FromStr for Position {
     }
 }
 
-/// An object's first unsent indicator that was not valid yet when the stream passed it: its start, its UUID and the object's.
+/// An object's first indicator that was skipped as not yet valid: (valid from, indicator UUID, object UUID).
 pub(crate) type Deferred = (u64, [u8; 16], [u8; 16]);
 
 fn deferral(indicator: &Indicator, object: [u8; 16]) -> Deferred {
@@ -59,7 +58,6 @@ fn is_early(decision: &Decision) -> bool {
     matches!(decision.exclusion, Some(Exclusion::NotYetValid(_)))
 }
 
-/// Events in lines.
 #[derive(Debug, Default)]
 pub(crate) struct Page {
     pub(crate) text: String,
@@ -71,19 +69,18 @@ pub(crate) struct Page {
     pub(crate) deferred: BTreeSet<Deferred>,
 }
 
-/// Makes the pages of one request.
 pub(crate) struct Pager<'a> {
     pub(crate) context: &'a GatewayContext,
     pub(crate) reader: &'a Reader<'a>,
     pub(crate) detector: Detector<'a>,
-    /// Nothing that was stored or last seen before this time.
+    /// Excludes anything stored or last seen before this time.
     pub(crate) since: u64,
-    /// Not later than the detector's time.
+    /// The current time. Must not be later than the detector's.
     pub(crate) now: u64,
 }
 
 impl Pager<'_> {
-    /// An event that is no indicator, such as one about a victim, is not blocked by anybody, and always passes.
+    /// Whether to omit an event. Events that are not indicators, such as victim reports, block nothing and are always included.
     fn leaves_out(&self, decision: &Decision) -> bool {
         match decision.exclusion {
             Some(Exclusion::NotForDetection) => false,
@@ -125,7 +122,7 @@ impl Pager<'_> {
         let unfit = decided.into_iter().filter(|(_, decision)| self.leaves_out(decision));
         let unfit: HashSet<ObjectUuid> = unfit.map(|(indicator, _)| indicator.uuid).collect();
         let skipped = self.export(&authorised, |indicator, event| {
-            // Events that are left out have a position too, so that a cursor stays right when a decision changes.
+            // Count skipped events too, so that cursors stay correct when a decision changes.
             total += 1;
             if total <= before || page.is_full(limit) {
                 return;
@@ -142,7 +139,7 @@ impl Pager<'_> {
         Ok(sent >= total)
     }
 
-    /// Up to `limit` deferred events that have become valid, with what stays deferred. Each is judged in its object's current version.
+    /// Returns up to `limit` deferred events that are now valid in their object's current version, and the remaining deferrals.
     pub(crate) fn due(&self, deferred: &BTreeSet<Deferred>, limit: usize) -> Result<Page, HttpError> {
         let mut page = Page::default();
         for &(start, indicator, object) in deferred {
@@ -168,7 +165,7 @@ impl Pager<'_> {
         Ok(page)
     }
 
-    /// Gives the events of an object, and returns how many indicators have none.
+    /// Emits an object's events, and returns the number of indicators that cannot be converted.
     fn export(&self, authorised: &AuthorisedView, emit: impl FnMut(Option<ObjectUuid>, String)) -> usize {
         let handle = authorised.handle();
         let hub = self.context.hub.name_of(&handle.origin).filter(|_| !authorised.grant().is_anonymous());

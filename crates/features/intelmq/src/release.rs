@@ -1,4 +1,4 @@
-//! Publishes the batches that are due, or hands them to an operator.
+//! Publishes the batches that are due, or submits them for an operator's review.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,10 +23,8 @@ use tokio::task::block_in_place;
 use crate::schedule::Schedule;
 use crate::spool::{Group, Seal, Spool};
 
-/// Pause before a batch that failed is tried again.
 const RETRY_S: u64 = 10;
 
-/// Empties the spool.
 pub(crate) struct Releaser {
     context: GatewayContext,
     spool: Arc<Spool>,
@@ -36,7 +34,7 @@ pub(crate) struct Releaser {
 #[derive(Default)]
 struct State {
     schedule: Schedule,
-    /// When a batch of an account last failed. Its further events wait behind that batch, and so make fuller ones.
+    /// When each account's last batch failed. The account's later events wait behind that batch, and so form fuller batches.
     failed: BTreeMap<AccountId, u64>,
 }
 
@@ -45,7 +43,7 @@ impl Releaser {
         Self { context, spool, state: tokio::sync::Mutex::default() }
     }
 
-    /// Deals with one batch; `false` if none is due.
+    /// Processes one batch. Returns `false` if none is due.
     pub(crate) async fn release_next(&self) -> bool {
         let mut state = self.state.lock().await;
         let (number, seal) = match block_in_place(|| self.next(&mut state)) {
@@ -66,7 +64,7 @@ impl Releaser {
         true
     }
 
-    /// [`Spool::search`] between two batches. It blocks.
+    /// Runs [`Spool::search`] while no batch is being published. Blocks.
     pub(crate) fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
         let _paused = futures::executor::block_on(self.state.lock());
         self.spool.search(needle, visit)
@@ -92,7 +90,7 @@ impl Releaser {
             return Ok(());
         }
         let Group { feed, notify, .. } = seal.group.clone();
-        // The other hub has to pass a notification on to the victim.
+        // TLP:AMBER lets the receiving hub pass the notification on to the victim.
         let default_tlp = notify.map(|_| Tlp::Amber);
         let batch = Batch { uuid: seal.uuid, timestamp: Some(seal.time.0), feed, default_tlp, notify };
         let document = Arc::new(batch.write(&events).into_bytes());
@@ -100,7 +98,7 @@ impl Releaser {
         drop(events);
         if account.publishes && account.is_enabled() {
             match self.publish(&account, &batch, document.clone()).await {
-                // Trying again would not help, and the events are acknowledged.
+                // A retry would fail too, and the events are already acknowledged, so submit them for review.
                 Err(error) if error.kind == ErrorKind::Invalid && self.context.publisher.check_ready().is_ok() => {
                     tracing::warn!(%error, "IntelMQ events were refused and wait in `cresset contribution list`");
                 }
@@ -146,7 +144,7 @@ impl Releaser {
         }
     }
 
-    /// Whether the hub stopped between publishing a batch and removing it.
+    /// Whether the batch was already published, which happens if the hub stopped before removing it.
     fn is_delivered(&self, seal: &Seal) -> Result<bool, ServiceError> {
         let publisher = &self.context.publisher;
         let held = publisher.held().map_err(ServiceError::internal)?;
@@ -154,7 +152,7 @@ impl Releaser {
         Ok(seal.is_delivered || is_held || !publisher.known_versions(&seal.uuid)?.is_empty())
     }
 
-    /// The account with its present rights; one without any if it was removed.
+    /// Returns the account with its current permissions, or a placeholder without any if it was removed.
     fn account(&self, group: &Group) -> Account {
         let removed = || {
             let organisation =

@@ -1,5 +1,5 @@
-//! When waiting events become a batch. Each batch costs leaves in a log that every hub keeps, so an account gets one a minute in the
-//! long run, besides full ones.
+//! Decides when waiting events become a batch. Each batch adds leaves to a log that every hub stores, so an account is limited to
+//! one batch per minute on average. Full batches are not delayed.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +10,13 @@ use crate::spool::{Group, Waiting};
 
 /// How long the first event waits for others.
 const LINGER_S: u64 = 3;
-/// An account earns one batch in this time, and can save up so many.
+/// Token bucket: an account gains one batch per `INTERVAL_S`, and can accumulate up to `BURST`.
 const INTERVAL_S: u64 = 60;
 const BURST: u64 = 60;
-/// No event waits longer, however many feeds its account has.
+/// Maximum wait for any event, regardless of the rate limit.
 const WAIT_MAX_S: u64 = 15 * 60;
 
-/// For each account, the time up to which it has spent what it earns.
+/// The rate limiter's state: for each account, the time at which its token bucket is full again.
 #[derive(Default)]
 pub(crate) struct Schedule(BTreeMap<AccountId, u64>);
 
@@ -27,7 +27,7 @@ impl Schedule {
         waiting: impl Iterator<Item = Waiting<'a>>,
         UnixSeconds(now): UnixSeconds,
     ) -> Option<Group> {
-        // After the clock was set back, nothing may wait for it to catch up.
+        // Also drop times too far ahead, so that setting the clock back does not stall batches.
         self.0.retain(|_, spent| (now..=now + BURST * INTERVAL_S).contains(spent));
         let has_budget =
             |account| self.0.get(account).is_none_or(|spent| spent + INTERVAL_S <= now + BURST * INTERVAL_S);
@@ -48,7 +48,7 @@ mod tests {
 
     use super::*;
 
-    /// Batches and the longest wait, when each feed has events every second of a day.
+    /// Simulates a day with events in every feed each second. Returns the batch count and the longest wait.
     fn day(feeds: usize) -> (usize, u64) {
         let account = AccountId::of_connector("a");
         let organisation = ObjectUuid([1; 16]);

@@ -1,7 +1,7 @@
 //! Events that are acknowledged and not yet published, encrypted in the hub's database.
 //!
-//! Each request adds chunks. Before a batch is published, a seal records its UUID and its chunks, so that after a crash the same batch is
-//! made again and no event is published twice.
+//! Each request adds chunks. Before a batch is published, a `Seal` records its UUID and chunks, so that after a crash the same
+//! batch is rebuilt and no event is published twice.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,15 +16,14 @@ use cresset_provenance::StoreError;
 use cresset_provenance::queues::QueueNumber;
 use minicbor::{Decode, Encode};
 
-/// What may wait for one account: bytes, chunks, and distinct feeds and countries.
+/// Per-account limits on spooled bytes, chunks, and distinct combinations of feed and country.
 const BYTES_PER_ACCOUNT_MAX: u64 = 512 << 20;
 const CHUNKS_PER_ACCOUNT_MAX: usize = 200_000;
 pub(crate) const GROUPS_PER_ACCOUNT_MAX: usize = 1_000;
-/// Bytes of all accounts.
+/// Limit on spooled bytes across all accounts.
 const BYTES_MAX: u64 = 2 << 30;
 const ENTRY_BYTES_MAX: usize = 1 << 20;
 
-/// What the events of a batch have in common.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub(crate) struct Group {
     #[n(0)]
@@ -33,12 +32,12 @@ pub(crate) struct Group {
     pub(crate) organisation: ObjectUuid,
     #[n(2)]
     pub(crate) feed: Option<String>,
-    /// The country to whose hubs alone they go.
+    /// If set, the events are sent only to this country's hubs.
     #[n(3)]
     pub(crate) notify: Option<Country>,
 }
 
-/// Events of one request and group. Its document has them with commas between.
+/// The events of one request and group. The queue document holds them as comma-separated JSON.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
 struct Chunk {
     #[n(0)]
@@ -49,7 +48,7 @@ struct Chunk {
     since: UnixSeconds,
 }
 
-/// Chunks that are one batch.
+/// A batch whose UUID and chunks are fixed.
 #[derive(Clone, Debug, Encode, Decode)]
 pub(crate) struct Seal {
     #[n(0)]
@@ -60,7 +59,7 @@ pub(crate) struct Seal {
     pub(crate) time: UnixSeconds,
     #[n(3)]
     chunks: Vec<u64>,
-    /// Only the removal of its chunks is left.
+    /// Whether the batch was delivered, so that only its chunks remain to be removed.
     #[n(4)]
     pub(crate) is_delivered: bool,
 }
@@ -73,12 +72,10 @@ enum Entry {
     Seal(#[n(0)] Seal),
 }
 
-/// A group with chunks that are in no batch yet.
 pub(crate) struct Waiting<'a> {
     pub(crate) group: &'a Group,
     /// When its oldest event came.
     pub(crate) since: UnixSeconds,
-    /// Whether it has enough for a whole batch.
     pub(crate) is_full: bool,
 }
 
@@ -95,12 +92,12 @@ struct Index {
     sealed: BTreeMap<QueueNumber, Seal>,
 }
 
-/// All calls block.
+/// The queue of acknowledged events that are not yet published. All methods block.
 pub(crate) struct Spool {
     stored: DocumentQueue,
     /// Loaded on first use.
     index: parking_lot::Mutex<Option<Index>>,
-    /// Shared while chunks are stored and not yet in the index.
+    /// Held for reading while chunks are stored but not yet indexed.
     adding: parking_lot::RwLock<()>,
 }
 
@@ -109,7 +106,7 @@ impl Spool {
         Self { stored, index: parking_lot::Mutex::default(), adding: parking_lot::RwLock::default() }
     }
 
-    /// Stores chunks of one account, each with its number of events: all or none, and on disk when it returns.
+    /// Atomically and durably stores one account's chunks, given as (group, event count, text).
     pub(crate) fn add(&self, chunks: Vec<(Group, usize, String)>, now: UnixSeconds) -> Result<(), ServiceError> {
         let mut described = Vec::new();
         let mut new = Vec::new();
@@ -120,7 +117,7 @@ impl Spool {
         }
         let _adding = self.adding.read();
         self.with_index(|index| index.check_room(&described))??;
-        // Outside the lock, so that requests share the wait for the disk.
+        // Write outside the index lock, so that concurrent requests can share a sync.
         let numbers = self.stored.push_all(new)?;
         let added = numbers.into_iter().zip(described);
         Ok(self.with_index(|index| added.for_each(|(number, (group, chunk))| index.add(group, number, chunk)))?)
@@ -172,7 +169,7 @@ impl Spool {
         Ok(texts.join(","))
     }
 
-    /// Destroys a batch that is published or in an operator's hands.
+    /// Destroys a batch that was published or submitted for review.
     pub(crate) fn remove(&self, number: QueueNumber, seal: &Seal) -> Result<(), StoreError> {
         // Keys are destroyed before rows. A crash between the two must not look like a batch that has lost its events.
         let delivered = Seal { is_delivered: true, ..seal.clone() };
@@ -183,7 +180,7 @@ impl Spool {
         self.with_index(|index| drop(index.sealed.remove(&number)))
     }
 
-    /// Visits the chunks that have a value, and removes the events with it where `visit` says so. No batch may be under way.
+    /// Visits the chunks that contain `needle`, and removes matching events if `visit` returns true. No batch may be in progress.
     pub(crate) fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
         for (number, bytes) in self.stored.entries()? {
             let Ok(Entry::Chunk(group, chunk)) = codec::decode(&bytes, ENTRY_BYTES_MAX) else { continue };
@@ -216,7 +213,7 @@ impl Spool {
         })
     }
 
-    /// A damaged entry does not hide the others.
+    /// Rebuilds the index from the queue, skipping damaged entries.
     fn load(&self) -> Result<Index, StoreError> {
         let mut index = Index::default();
         let mut chunks = BTreeMap::new();
@@ -267,7 +264,7 @@ impl Index {
         if has_room {
             Ok(())
         } else {
-            Err(ServiceError::not_yet("Too many events wait to be published: try again later."))
+            Err(ServiceError::not_yet("Too many events are waiting to be published: try again later."))
         }
     }
 }

@@ -29,7 +29,7 @@ const SAMPLE: &str = include_str!("../../../../testnet/samples/intelmq.ndjson");
 struct Hub {
     test: TestGateway,
     gateway: Arc<IntelMqGateway>,
-    /// Of an account of the own organisation that publishes.
+    /// The API key of a publishing account of the hub's own organisation.
     key: String,
 }
 
@@ -114,7 +114,7 @@ async fn attackers_are_shared_and_victims_and_red_events_are_not() {
             "{text}"
         );
     }
-    // A pipeline that sends on all that it collects makes no loop.
+    // Posting collected events back does not create a loop.
     let echo = hub.post("", at_home).await.json();
     assert_eq!((&echo["accepted"], &echo["skipped"]), (&json!(0), &json!(4)));
 }
@@ -224,7 +224,7 @@ async fn cursors_and_consumers_repeat_nothing_and_skip_nothing() {
         assert_eq!(ports(&hub.get("?limit=4&consumer=b&overlap=true").await), expected);
     }
 
-    // A hidden object looks like none, even in the cursor.
+    // A hidden object does not even change the cursor.
     hub.test.publish(INTELMQ_MEDIA_TYPE, json!({ "source.port": 9, "tlp": "RED" }).to_string()).await;
     assert_eq!(hub.get(&format!("?cursor={cursor}")).await.header("x-next-cursor"), cursor);
     hub.post("", scanner(6)).await;
