@@ -1,4 +1,4 @@
-//! Why nothing was sent.
+//! Errors of the alert service.
 
 use cresset_gateway::HttpError;
 use cresset_hub::error::ServiceError;

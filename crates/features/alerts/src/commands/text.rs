@@ -1,4 +1,4 @@
-//! Alerts and messages for a terminal.
+//! Renders alerts and messages for the terminal.
 
 use cresset_api::Table;
 use cresset_api::output::COLUMNS;

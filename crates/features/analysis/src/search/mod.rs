@@ -75,7 +75,7 @@ pub fn search(
 }
 
 impl SearchPage {
-    /// The hits with a header row.
+    /// Renders the hits as CSV with a header row.
     pub fn to_csv(&self) -> String {
         let mut csv = csv_row([
             "uuid",
