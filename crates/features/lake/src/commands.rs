@@ -23,12 +23,12 @@ pub const EXAMPLES: &[&str] =
 pub enum LakeCommand {
     /// Write the tables to a directory, or bring an earlier export up to date.
     Export {
-        /// Where the hub writes the tables.
+        /// Directory to which the hub writes the tables.
         directory: PathBuf,
-        /// Name or id of the account whose view is written.
+        /// Export the data that this account (name or id) may see.
         #[arg(long, value_name = "NAME")]
         account: String,
-        /// Write only what policy lets a model learn from.
+        /// Export only data that policy permits for model training.
         #[arg(long)]
         training: bool,
     },
@@ -48,7 +48,7 @@ pub fn run(client: &Client, command: &LakeCommand, output: Output) -> Outcome {
         LakeCommand::Status => {
             let list: LakeList = client.get("/v1/lake")?;
             output.finish(&list, |list| match list.lakes.is_empty() {
-                true => "This hub keeps no lake. [[lake]] in its configuration names one.\n".to_owned(),
+                true => "No lake is configured. Add a [[lake]] section to the configuration.\n".to_owned(),
                 false => list.lakes.iter().map(status).collect::<Vec<_>>().join("\n"),
             })
         }
@@ -79,7 +79,7 @@ fn status(lake: &LakeStatus) -> String {
     for (name, text) in target::problem_rows(lake.target.error.as_ref()) {
         table.row([name, &text]);
     }
-    // After a failure the files may hold fewer.
+    // Hide the row counts after a failure, because the files may then contain fewer rows.
     for (name, rows) in lake.summary.iter().filter(|_| lake.target.error.is_none()).flat_map(|summary| &summary.rows) {
         table.row([name, &rows.to_string()]);
     }

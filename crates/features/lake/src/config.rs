@@ -14,16 +14,16 @@ use crate::target::{Bucket, Directory, Target};
 const REGION: &str = "us-east-1";
 
 outbound_section! {
-    /// A place that the hub keeps up to date.
+    /// A data lake that the hub keeps up to date.
     #[derive(Clone, Debug, Deserialize)]
     #[serde(deny_unknown_fields)]
     pub struct LakeConfig {
-        /// Its name in status and metrics.
+        /// The lake's name in status output and metrics.
         pub name: String,
-        /// What it holds.
+        /// The kind of data to export.
         #[serde(default)]
         pub content: Content,
-        /// Name or id of the account whose view the tables hold.
+        /// Name or id of the account whose visible data is exported.
         pub account: Option<String>,
         /// A directory, in place of `url`.
         pub directory: Option<PathBuf>,
@@ -44,20 +44,20 @@ outbound_section! {
     paths: directory, key_file
 }
 
-/// What a lake holds.
+/// The kind of data in a lake.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Content {
-    /// What the account may export.
+    /// All data that the account may export.
     #[default]
     Tables,
-    /// The part of that which a model may learn from.
+    /// Only exportable data that policy permits for model training.
     Training,
     /// The hub's own log, which holds no content.
     Log,
 }
 
-/// A section that cannot be used.
+/// An invalid `[[lake]]` section.
 #[derive(Debug, Error)]
 #[error("[[lake]] `{name}`: {problem}")]
 pub struct ConfigError {
@@ -65,7 +65,7 @@ pub struct ConfigError {
     problem: String,
 }
 
-/// Checks the sections, and reads the files that they name. Nothing is sent.
+/// Validates the sections and reads the files that they refer to, without network access.
 pub fn check_config(lakes: &[LakeConfig]) -> Result<(), ConfigError> {
     for (position, lake) in lakes.iter().enumerate() {
         let invalid = |problem: String| ConfigError { name: lake.name.clone(), problem };
@@ -87,7 +87,7 @@ impl LakeConfig {
         }
     }
 
-    /// Whether the settings make sense, also beside those of other lakes.
+    /// Validates the settings, including conflicts with other lakes.
     pub(crate) fn check(&self, others: &[Self]) -> Result<(), LakeError> {
         let is_plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
         let is_folder = |name: &str| is_plain(name) && !["", ".", ".."].contains(&name);
@@ -95,7 +95,7 @@ impl LakeConfig {
         let s3_files = [&self.key_file, &self.ca, &self.certificate, &self.key];
         let has_s3_keys = s3_keys.iter().any(|key| key.is_some()) || s3_files.iter().any(|file| file.is_some());
         let problems = [
-            (self.name.is_empty() || !is_plain(&self.name), "`name` takes letters, digits, `.`, `_` and `-`"),
+            (self.name.is_empty() || !is_plain(&self.name), "`name` must consist of letters, digits, `.`, `_` and `-`"),
             (others.iter().any(|other| other.name == self.name), "another [[lake]] has this name"),
             (self.content != Content::Log && self.account.is_none(), "`account` is missing"),
             (self.content == Content::Log && self.account.is_some(), "the log is public and takes no `account`"),
@@ -103,7 +103,7 @@ impl LakeConfig {
             (self.directory.is_some() && has_s3_keys, "`directory` cannot be combined with the settings of S3"),
             (
                 !self.prefix().is_empty() && !self.prefix().split('/').all(is_folder),
-                "`prefix` takes folder names of letters, digits, `.`, `_` and `-`",
+                "folder names in `prefix` must consist of letters, digits, `.`, `_` and `-`",
             ),
             (self.every == 0, "`every` must be at least 1s"),
             (others.iter().any(|other| other.overlaps(&self.location())), "its location overlaps another [[lake]]"),
@@ -111,14 +111,14 @@ impl LakeConfig {
         problems.iter().find(|(applies, _)| *applies).map_or(Ok(()), |(_, problem)| Err(LakeError::Setting(problem)))
     }
 
-    /// Whether one of the two locations contains the other: whoever reads the outer one would read both.
+    /// Whether one location contains the other, so that access to the outer one would expose both.
     pub(crate) fn overlaps(&self, location: &str) -> bool {
         let one = format!("{}/", self.location());
         let other = format!("{location}/");
         one.starts_with(&other) || other.starts_with(&one)
     }
 
-    /// Reads the secret anew, so that it can be replaced while the hub runs. Requests end when `stop` is cancelled.
+    /// Opens the target. Rereads the secret, so that it can be rotated without a restart. Cancelling `stop` aborts requests.
     pub(crate) fn open(&self, stop: &CancellationToken) -> Result<Box<dyn Target>, LakeError> {
         match (&self.directory, &self.url, &self.access_key, &self.key_file) {
             (Some(directory), ..) => Ok(Box::new(Directory(directory.clone()))),
@@ -136,7 +136,6 @@ impl LakeConfig {
     }
 }
 
-/// Default seconds between updates.
 const fn every() -> u64 {
     30
 }
@@ -156,12 +155,12 @@ mod tests {
     fn each_bad_setting_is_named() {
         let url = "https://s3.example/bucket";
         for (section, expected) in [
-            (json!({ "name": "a b", "account": "x", "directory": "/a" }), "`name` takes"),
+            (json!({ "name": "a b", "account": "x", "directory": "/a" }), "`name` must"),
             (json!({ "name": "a", "directory": "/a" }), "[[lake]] `a`: `account` is missing"),
             (json!({ "name": "a", "account": "x", "content": "log", "directory": "/a" }), "takes no `account`"),
             (json!({ "name": "a", "account": "x" }), "`directory` or `url`"),
             (json!({ "name": "a", "account": "x", "directory": "/a", "url": url }), "cannot be combined"),
-            (json!({ "name": "a", "account": "x", "url": url, "prefix": "a/../b" }), "`prefix` takes"),
+            (json!({ "name": "a", "account": "x", "url": url, "prefix": "a/../b" }), "`prefix` must"),
             (json!({ "name": "a", "account": "x", "directory": "/a", "every": "0" }), "`every`"),
             (json!({ "name": "a", "account": "x", "url": url }), "needs `access_key` and `key_file`"),
             (json!({ "name": "a", "account": "x", "url": url, "access_key": "k", "key_file": "/none" }), "`/none`"),

@@ -13,10 +13,8 @@ use crate::export::Summary;
 use crate::job::LakeStatus;
 use crate::service::{ExportRequest, Lakes};
 
-/// The lakes in the configuration.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct LakeList {
-    /// In the order of the configuration.
     pub(crate) lakes: Vec<LakeStatus>,
 }
 

@@ -1,4 +1,4 @@
-//! Why a lake is not up to date.
+//! Errors from updating a lake.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use cresset_provenance::StoreError;
 use parquet::errors::ParquetError;
 use thiserror::Error;
 
-/// Status and `doctor` show these messages, so they hold no content and no secret.
+/// These messages appear in `status` and `doctor`, so they must not contain object content or secrets.
 #[derive(Debug, Error)]
 #[error("{}", self.problem())]
 pub(crate) enum LakeError {
@@ -49,12 +49,12 @@ impl Diagnostic for LakeError {
         match self {
             Self::Outbound(error) => error.problem(),
             Self::S3 { method, status, code, .. } => Problem {
-                message: format!("the S3 server answers {status} {code} to {method}"),
+                message: format!("the S3 server returned {status} {code} for {method}"),
                 hint: s3_hint(*status, code).map(str::to_owned),
             },
             Self::NotS3 => Problem::hinted(
                 "the server's response is not that of an S3 bucket",
-                "`url` names the bucket: https://s3.example/BUCKET",
+                "`url` must include the bucket: https://s3.example/BUCKET",
             ),
             Self::Versioned => Problem::hinted(
                 "the bucket has or had versioning, which keeps withdrawn and erased data",
@@ -109,7 +109,7 @@ fn s3_hint(status: u16, code: &str) -> Option<&'static str> {
         (_, "SignatureDoesNotMatch") => "check the secret in `key_file`, and `region`",
         (_, "AuthorizationQueryParametersError") => "check `region`",
         (_, "RequestTimeTooSkewed") => "check the clocks of both machines",
-        (_, "NoSuchBucket") => "create the bucket that `url` names",
+        (_, "NoSuchBucket") => "create the bucket given in `url`",
         (401 | 403, _) => {
             "the key must be allowed to list, read, write and delete, and to read the bucket's versioning"
         }

@@ -1,4 +1,4 @@
-//! Keeps one `[[lake]]` up to date, and says how that is going.
+//! Keeps one `[[lake]]` up to date and reports its status.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,21 +20,20 @@ use crate::error::LakeError;
 use crate::export::{Exporter, Memory, Origin, Summary};
 use crate::static_log;
 
-/// Changes that are counted at a time.
 const COUNT_PAGE: usize = 1_024;
-/// Pause before an update that a new policy interrupted.
+/// Delay before restarting an update that a policy change interrupted.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 
-/// How one lake is doing.
+/// The status of one lake.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LakeStatus {
-    /// Its name, backlog, last success and error. The backlog is in changes of objects, or in leaves.
+    /// Name, backlog, last success and error. The backlog counts object changes, or leaves for a log export.
     pub target: TargetStatus,
-    /// What it holds.
+    /// The kind of data exported.
     pub content: Content,
-    /// Whose view it holds.
+    /// The account whose visible data is exported.
     pub account: Option<String>,
-    /// Its directory or URL.
+    /// The lake's directory or URL.
     pub location: String,
     /// The last successful update since the hub started.
     pub summary: Option<Summary>,
@@ -42,18 +41,17 @@ pub struct LakeStatus {
 
 pub(crate) struct Job {
     pub(crate) config: LakeConfig,
-    /// Those before it in the configuration.
+    /// The lakes that precede this one in the configuration.
     others: Vec<LakeConfig>,
     context: GatewayContext,
     log: Arc<LocalLog>,
-    /// The position of the last success, for the backlog of a target that is away.
+    /// The position of the last successful update, used to compute the backlog while the target is unreachable.
     positions: KeyValues,
     pub(crate) handle: Handle,
     summary: Mutex<Option<Summary>>,
     cache: Mutex<Cache>,
 }
 
-/// The scheduled updates of one lake.
 pub(crate) struct Updates {
     pub(crate) job: Arc<Job>,
     pub(crate) stop: CancellationToken,
@@ -73,7 +71,7 @@ impl Connector for Updates {
 #[derive(Default)]
 struct Cache {
     memory: Memory,
-    /// How far the backlog was counted, and what it was.
+    /// The feed position up to which the backlog was counted, and the count.
     counted: Option<(Cursor, u64)>,
 }
 
@@ -107,7 +105,7 @@ impl Job {
         }
     }
 
-    /// One update. It blocks.
+    /// Runs one update. Blocking.
     pub(crate) fn update(&self, stop: &CancellationToken) -> Result<(), LakeError> {
         let summary = match self.config.content {
             Content::Log => self.update_log(stop)?,
@@ -147,7 +145,7 @@ impl Job {
         Ok(summary)
     }
 
-    /// Counts the changes since the last success, each once; returns the position after them.
+    /// Incrementally counts the changes since the last successful update. Returns the feed position after them.
     fn count_backlog(&self, cache: &mut Cache, stop: &CancellationToken) -> Result<Cursor, LakeError> {
         let access = &self.context.access;
         let (mut after, mut count) = match cache.counted {

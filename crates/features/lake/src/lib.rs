@@ -1,7 +1,7 @@
 //! The data lake: what one account may see as Parquet tables, and the hub's log as static tiles, in a directory or on S3.
 //!
-//! The hub is the only source of truth. A lake is compared with it again and again, so a target that is away or full loses nothing, and
-//! nothing waits for one. Engines that exist answer the queries: there is no table format, catalogue or query code here.
+//! The hub is the only source of truth. Each lake is reconciled with it periodically, so an unreachable or full target loses no
+//! data and never blocks the hub. Querying is left to existing engines: this crate has no table format, catalogue or query code.
 //!
 //! The crate is internal to the node: its API may change in any release.
 

@@ -1,4 +1,4 @@
-//! The lakes of a hub: those in its configuration, and exports by command.
+//! The lake service, which handles configured lakes and one-off exports.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,26 +20,27 @@ pub struct Lakes {
     context: GatewayContext,
     log: Arc<LocalLog>,
     pub(crate) jobs: Vec<Arc<Job>>,
-    /// Held by an export by command.
+    /// Allows only one `cresset lake export` at a time.
     exporting: Mutex<()>,
     pub(crate) stop: CancellationToken,
 }
 
-/// An export by command.
+/// The request sent by `cresset lake export`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ExportRequest {
     /// An absolute path.
     pub directory: PathBuf,
-    /// Name or id of the account whose view is written.
+    /// Name or id of the account whose visible data is exported.
     pub account: String,
-    /// Only what a model may learn from.
+    /// Export only data that policy permits for model training.
     #[serde(default)]
     pub training: bool,
 }
 
 impl Lakes {
-    /// Nothing is written before [`run`](cresset_gateway::HubFeature::run). A section that cannot be used shows as a failing target, and never stops the hub.
+    /// Nothing is written until [`run`](cresset_gateway::HubFeature::run). An invalid section is reported as a failing target and
+    /// never stops the hub.
     pub fn new(context: &GatewayContext, log: &Arc<LocalLog>, configs: &[LakeConfig]) -> Self {
         let job =
             |(position, config)| Arc::new(Job::new(context, log, config, configs.get(..position).unwrap_or_default()));

@@ -1,6 +1,6 @@
-//! The hub's own log in the layout of C2SP tlog-tiles, below a folder that is named after its origin.
+//! Exports the hub's own log in the C2SP tlog-tiles layout, under a directory named after the log's origin.
 //!
-//! The checkpoint is written last: whoever reads it finds every tile that it needs. It is also the record of what was written.
+//! The checkpoint is written last, so a reader always finds the tiles it needs. It also records the export's progress.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ use crate::target::Target;
 /// The name under which a [`Summary`] counts the leaves.
 pub(crate) const LEAVES: &str = "leaves";
 
-/// Writes what the newest signed checkpoint adds. It blocks.
+/// Exports the log up to the latest signed checkpoint. Blocking.
 pub(crate) fn update(log: &LocalLog, target: &dyn Target, stop: &CancellationToken) -> Result<Summary, LakeError> {
     let logs = log.logs();
     let folder = log.origin.as_str();
@@ -31,7 +31,7 @@ pub(crate) fn update(log: &LocalLog, target: &dyn Target, stop: &CancellationTok
     if earlier == Some(size) {
         return Ok(summary);
     }
-    // A first upload can take hours, and continues where it stopped.
+    // The first upload can take hours, so resume it by skipping existing files.
     let present = BTreeSet::from_iter(if earlier.is_none() { target.list(folder)? } else { Vec::new() });
     let earlier = earlier.unwrap_or(TreeSize(0));
     let mut completed = Vec::new();
@@ -65,20 +65,20 @@ pub(crate) fn update(log: &LocalLog, target: &dyn Target, stop: &CancellationTok
     }
     target.put(&checkpoint, head.note.into_bytes())?;
     summary.files_written += 1;
-    // A full tile takes the place of its partial ones.
+    // Delete partial tiles that a full tile has replaced.
     for partial in completed {
         target.list(&partial)?.iter().try_for_each(|path| target.delete(path))?;
     }
     Ok(summary)
 }
 
-/// The size of the checkpoint that is there. Tiles of another history must not be completed to a tree that never was.
+/// Returns the size of the target's checkpoint. Fails unless it is a prefix of this log, to avoid mixing tiles of two histories.
 fn earlier_size(log: &LocalLog, note: &[u8], size: TreeSize) -> Result<TreeSize, LakeError> {
     let earlier = str::from_utf8(note).ok().and_then(|note| SignedCheckpoint::claims(note).ok());
     match earlier.map(|(checkpoint, _)| checkpoint).filter(|it| it.origin == log.origin && it.size <= size) {
         Some(earlier) if log.logs().tree(&log.id)?.frontier_at(earlier.size)?.root() == earlier.root => {
             Ok(earlier.size)
         }
-        _ => Err(LakeError::Foreign("a checkpoint that this hub's log does not continue")),
+        _ => Err(LakeError::Foreign("a checkpoint that is inconsistent with this hub's log")),
     }
 }

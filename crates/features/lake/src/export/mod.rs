@@ -1,9 +1,9 @@
 //! Brings the tables of a lake up to date.
 //!
-//! The change feed is cut into parts, and an object is in the part in which its current version was stored. An update compares
-//! fingerprints of what the account may see with those in the manifest, and replaces the files of the parts that differ. So a new
-//! version, a withdrawal, an expiry and a new policy are all one case, whenever they happened. Files are deleted first and then replaced
-//! in the order of the feed: a query during an update can miss a row, but the files never hold one twice.
+//! The change feed is split into parts. An object belongs to the part in which its current version was stored. An update compares
+//! fingerprints of the account's visible data with the manifest, and replaces the files of parts that differ. This handles new
+//! versions, withdrawals, expiry and policy changes alike. Files are first deleted and then replaced in feed order, so a query
+//! during an update can miss a row, but the files never contain duplicates.
 
 mod manifest;
 mod plan;
@@ -39,15 +39,14 @@ use crate::config::Content;
 use crate::error::LakeError;
 use crate::target::Target;
 
-/// How often a long update records its progress.
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Who asked for an export.
+/// What triggered an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin<'a> {
-    /// The configuration decides whose lake a location is. Without its account, the lake of this name is emptied.
+    /// The configured lake of this name. It may replace another account's tables, and is emptied if its own account is unavailable.
     Configuration(&'a str),
-    /// A command may have a typing error, and changes no other account's lake.
+    /// `cresset lake export`. It never changes another account's lake, because the path may be mistyped.
     Command,
 }
 
@@ -56,18 +55,18 @@ pub(crate) struct Exporter<'a> {
     pub(crate) context: &'a GatewayContext,
     pub(crate) logs: ReadOnlyLogs<'a>,
     pub(crate) target: &'a dyn Target,
-    /// Its name or id.
+    /// The account's name or id.
     pub(crate) account: &'a str,
     pub(crate) content: Content,
     pub(crate) origin: Origin<'a>,
     pub(crate) stop: &'a CancellationToken,
 }
 
-/// What an update leaves for the next one, which then scans only the parts that changed.
+/// State kept between updates, so that the next update scans only the changed parts.
 #[derive(Default)]
 pub(crate) struct Memory(Option<(State, Checkpoint)>);
 
-/// One update, under one policy.
+/// A single update run. It is aborted if the policy changes.
 struct Update<'a> {
     exporter: &'a Exporter<'a>,
     account: &'a Account,
@@ -81,7 +80,7 @@ impl Exporter<'_> {
         let access = &self.context.access;
         let remembered = memory.0.take();
         let unversioned = match self.target.check_unversioned() {
-            // Versioning may have been turned on later. Queries must not go on finding rows that are no longer updated.
+            // Versioning may have been enabled since the last update. Empty the lake below, so that queries see no stale rows.
             Err(LakeError::Versioned) => Err(LakeError::Versioned),
             checked => Ok(checked?),
         };
@@ -93,7 +92,7 @@ impl Exporter<'_> {
         };
         let request = Arc::new(());
         let reader = self.reader(&account, &request);
-        // Another manifest means that somebody emptied, restored or remounted the lake.
+        // A changed manifest means that the lake was emptied, restored or remounted.
         let remembered = remembered.filter(|(state, _)| state.stored == stored && state.is_of(&manifest));
         let (checkpoint, changed) = reader.changed_since(remembered.as_ref().map(|(_, checkpoint)| checkpoint))?;
         let mut state = match remembered.filter(|_| changed.is_some()) {
@@ -109,7 +108,7 @@ impl Exporter<'_> {
         Ok(summary)
     }
 
-    /// The manifest with this hub and account in it, and the account or why it has no view.
+    /// Checks who owns the lake. Returns the manifest updated with this hub and account, and the result of the account lookup.
     fn claim(&self, stored: Option<&[u8]>) -> Result<(Manifest, Result<Arc<Account>, LakeError>), LakeError> {
         let mut manifest: Manifest = stored.and_then(|bytes| serde_json::from_slice(bytes).ok()).unwrap_or_default();
         let hub = self.context.hub.id().to_string();
@@ -131,7 +130,7 @@ impl Exporter<'_> {
         Ok((manifest, account.map_err(LakeError::from)))
     }
 
-    /// The account that the setting names, given the id of the one whose tables are there. That of a configured lake stays pinned.
+    /// Resolves the account setting. `owner` is the account id in the manifest. A configured lake stays pinned to its account.
     fn account_after(&self, owner: Option<String>) -> Result<Result<Arc<Account>, PinError>, LakeError> {
         let accounts = self.context.accounts.snapshot();
         let mut pin = AccountPin { setting: String::new(), id: owner };
@@ -149,7 +148,7 @@ impl Exporter<'_> {
         Ok(account)
     }
 
-    /// Leaves the tables of a lake without rows.
+    /// Removes all rows from the lake's tables.
     fn empty(&self, manifest: Manifest, stored: Option<Vec<u8>>) -> Result<(), LakeError> {
         let mut state = State::load(self.target, &self.context.access, Manifest { parts: Vec::new(), ..manifest })?;
         state.retain_files(self.target, |_| false)?;
@@ -161,7 +160,7 @@ impl Exporter<'_> {
         state.create_tables(self.target)
     }
 
-    /// Files are an export like CSV: policy keeps TLP:RED out of them, whoever reads.
+    /// Policy treats the lake like a CSV export, so TLP:RED is excluded for every account.
     fn reader(&self, account: &Account, request: &Arc<()>) -> Reader<'_> {
         let reader = self.context.access.reader(
             account.principal(),
@@ -195,7 +194,7 @@ impl Update<'_> {
         state.parts = plan::merge(std::mem::take(&mut state.parts));
         let result = state.retain_files(target, |_| true).and_then(|()| self.write(state));
         if result.as_ref().is_err_and(|error| !matches!(error, LakeError::Interrupted | LakeError::Outdated)) {
-            // A full target takes no replacement, but what was withdrawn must go. The first error is the one to report.
+            // Withdrawn data must be deleted even if a full target rejects the replacement files. Report only the first error.
             let _ = state.retain_files(target, |part| !part.is_stale);
         }
         result
@@ -219,7 +218,7 @@ impl Update<'_> {
         state.create_tables(target)?;
         let mut saved = Instant::now();
         for (position, scope, after, until) in pending {
-            // Not held while a slow target is written.
+            // The permit is released before writing, because the target may be slow.
             let permit = self.permit()?;
             let members = self.scanner.scan(after, until, u64::MAX)?.members;
             let rendered = Renderer { scanner: &self.scanner, logs, scope, stop }.render(&members)?;
@@ -233,7 +232,7 @@ impl Update<'_> {
         state.save(target, &context.access)
     }
 
-    /// Waits for a turn to read one part, unless the update is to end.
+    /// Waits for a permit to read one part. Fails if the update was cancelled, or if the policy or account changed.
     fn permit(&self) -> Result<OwnedSemaphorePermit, LakeError> {
         let Exporter { context, stop, .. } = *self.exporter;
         let permit = Handle::current().block_on(stop.run_until_cancelled(context.access.permit()));

@@ -1,4 +1,4 @@
-//! Cuts the change feed into parts, and finds those whose files differ from what the account may see.
+//! Splits the change feed into parts, and detects parts whose files are out of date.
 
 use cresset_provenance::StoreError;
 use cresset_provenance::catalog::Cursor;
@@ -7,19 +7,19 @@ use super::manifest::Written;
 use super::scan::{Scanner, short_hash};
 use super::threads;
 
-/// Units at which a part is full. It bounds memory, and the cost of a withdrawal or a new object: about a second.
+/// Capacity of a part, in units. It bounds memory use, and the time to rewrite a part after a change (about a second).
 pub(super) const PART_WEIGHT: u64 = if cfg!(test) { 100 } else { 100_000 };
 
-/// The objects whose current version was stored in one range of the feed. It has at most one file in each table.
+/// The objects whose current version was stored in one range of the change feed. A part has at most one file per table.
 #[derive(Debug)]
 pub(super) struct Part {
     pub(super) after: Cursor,
     pub(super) until: Cursor,
     pub(super) written: Written,
-    /// Fingerprints of what the files should hold.
+    /// Fingerprints of the expected file contents.
     pub(super) objects: u64,
     pub(super) sightings: u64,
-    /// Whether the files may hold rows that must go.
+    /// Whether the files may contain rows that must be deleted.
     pub(super) is_stale: bool,
     weight: u64,
     /// [`short_hash`] of each visible object, sorted.
@@ -27,12 +27,11 @@ pub(super) struct Part {
 }
 
 impl Part {
-    /// Not scanned yet.
     pub(super) fn new(after: Cursor, until: Cursor, written: Written) -> Self {
         Self { after, until, written, objects: 0, sightings: 0, is_stale: false, weight: 0, hashes: Vec::new() }
     }
 
-    /// Scans its range, which ends early at `weight_max`.
+    /// Scans the part's feed range, and shortens the range if `weight_max` is reached.
     pub(super) fn scan(&mut self, scanner: &Scanner<'_>, weight_max: u64) -> Result<(), StoreError> {
         let scanned = scanner.scan(self.after, self.until, weight_max)?;
         (self.until, self.weight, self.objects, self.sightings) = (scanned.until, scanned.weight, 0, 0);
@@ -47,17 +46,17 @@ impl Part {
         Ok(())
     }
 
-    /// Whether it may hold an object with any of these [`short_hash`]es.
+    /// Whether the part may contain an object with one of these [`short_hash`]es.
     pub(super) fn holds_any(&self, hashes: &[u32]) -> bool {
         hashes.iter().any(|hash| self.hashes.binary_search(hash).is_ok())
     }
 
-    /// Whether its files hold what they should.
+    /// Whether the written files are up to date.
     pub(super) fn is_current(&self) -> bool {
         (self.written.objects, self.written.sightings) == (Some(self.objects), Some(self.sightings))
     }
 
-    /// Takes in the part that follows it. Only the files of one stay, and need no change if the other was empty.
+    /// Merges the next part into this one. Only one part's files are kept; they need no rewrite if the other part was empty.
     fn absorb(&mut self, next: Self) {
         if self.hashes.is_empty() {
             (self.written, self.is_stale) = (next.written, next.is_stale);
@@ -70,7 +69,7 @@ impl Part {
     }
 }
 
-/// Joins neighbours that fit into one part. Any two that remain are more than one full part, so small files do not pile up.
+/// Merges adjacent parts that fit into one, so that small files do not accumulate.
 pub(super) fn merge(parts: Vec<Part>) -> Vec<Part> {
     let mut merged: Vec<Part> = Vec::new();
     for part in parts {

@@ -13,26 +13,24 @@ use super::threads;
 use crate::error::LakeError;
 use crate::tables::{Batch, Files, Leaf, Object, Table, Version};
 
-/// Which files of a part are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scope {
     All,
-    /// Sightings arrive for old objects, too, and must not rewrite them.
+    /// Only the sightings table, so that a new sighting of an old object does not rewrite the other tables.
     Sightings,
 }
 
-/// The files of a part.
 pub(super) struct Rendered {
-    /// With their numbers of rows.
+    /// Each table's file content and row count.
     pub(super) files: BTreeMap<Table, (Vec<u8>, u64)>,
-    /// Fingerprints of exactly what they hold.
+    /// Fingerprints of the rows that were actually encoded.
     pub(super) objects: u64,
     pub(super) sightings: u64,
 }
 
 pub(super) struct Renderer<'a> {
     pub(super) scanner: &'a Scanner<'a>,
-    /// For leaves, which hold no content.
+    /// Used only to read log leaves, which contain no object content.
     pub(super) logs: ReadOnlyLogs<'a>,
     pub(super) scope: Scope,
     pub(super) stop: &'a CancellationToken,

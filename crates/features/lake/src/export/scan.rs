@@ -1,4 +1,4 @@
-//! What an account sees in a range of the change feed, decided without opening the objects.
+//! Determines which objects an account may see in a range of the change feed, without decrypting them.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -13,19 +13,16 @@ use cresset_provenance::catalog::Cursor;
 
 use super::threads;
 
-/// Rows of the feed that are read at a time.
 const FEED_PAGE: usize = 256;
-/// The weight of an object beside its units.
+/// The fixed weight of an object, added to its number of units.
 const OBJECT_WEIGHT: u64 = 8;
-/// Earlier versions of an object that are listed: the first ones, and as many of the last.
+/// At most this many of the oldest earlier versions are listed, plus as many of the newest.
 const EARLIER_VERSIONS_MAX: usize = 64;
 
-/// The objects whose current version was stored in a range.
 pub(super) struct Scanned {
     pub(super) members: Vec<Member>,
-    /// Where the scan ended.
     pub(super) until: Cursor,
-    /// The size in units. Hidden objects count, because a change of policy can show them.
+    /// The size in units. Includes hidden objects, because a policy change can make them visible.
     pub(super) weight: u64,
 }
 
@@ -36,31 +33,27 @@ struct Examined {
     member: Option<Member>,
 }
 
-/// A visible object.
 pub(super) struct Member {
     pub(super) current: Visible,
     /// Oldest first.
     pub(super) earlier: Vec<Visible>,
-    /// Changes with anything that its rows depend on. Those of several objects are added.
+    /// A hash of everything that the object's rows depend on. Fingerprints of several objects are combined by addition.
     pub(super) fingerprint: u64,
 }
 
-/// A visible version.
 pub(super) struct Visible {
     pub(super) handle: ObjectHandle,
     pub(super) is_anonymous: bool,
-    /// Changes when policy shows more or less of it.
+    /// Digest of the access grant. It changes when policy shows more or less of the version.
     pub(super) grant: u64,
 }
 
-/// Scans for one account.
 pub(super) struct Scanner<'a> {
     pub(super) context: &'a GatewayContext,
     pub(super) reader: &'a Reader<'a>,
 }
 
 impl Scanner<'_> {
-    /// Scans up to `until`, or until `weight_max` is reached.
     pub(super) fn scan(&self, after: Cursor, until: Cursor, weight_max: u64) -> Result<Scanned, StoreError> {
         let mut scanned = Scanned { members: Vec::new(), until: after, weight: 0 };
         let mut seen = BTreeSet::new();
@@ -91,7 +84,6 @@ impl Scanner<'_> {
         Ok(scanned)
     }
 
-    /// The visible sightings of an object, and their fingerprint.
     pub(super) fn sightings(&self, member: &Member) -> Result<(Vec<VisibleSighting>, u64), StoreError> {
         let sightings = self.context.sightings.visible(self.reader, &member.current.handle)?;
         let facts: Vec<_> = sightings.iter().map(|it| (it.reported.sighting.uuid, it.is_attributable)).collect();
@@ -99,14 +91,14 @@ impl Scanner<'_> {
         Ok((sightings, fingerprint))
     }
 
-    /// `None` if a version does not belong into the lake.
+    /// Returns `None` if the version is not exported.
     fn examine(&self, handle: &ObjectHandle) -> Result<Option<Examined>, StoreError> {
         let Some(earlier) = self.earlier_versions(handle)? else { return Ok(None) };
         let weight = handle.units + OBJECT_WEIGHT + earlier.len() as u64;
         Ok(Some(Examined { uuid: handle.object.uuid, weight, member: self.member(handle.clone(), earlier)? }))
     }
 
-    /// The versions before one that belongs into the lake; `None` if it does not.
+    /// Returns the versions before `handle`, or `None` if `handle` is withdrawn, superseded or only a reference.
     fn earlier_versions(&self, handle: &ObjectHandle) -> Result<Option<Vec<ObjectHandle>>, StoreError> {
         if handle.is_withdrawn || handle.is_reference() {
             return Ok(None);
@@ -126,7 +118,7 @@ impl Scanner<'_> {
         let Some(current) = self.visible(handle)? else { return Ok(None) };
         let mut earlier = Vec::new();
         for version in versions {
-            // The leaf of one version would name the origin of all.
+            // If the current version is anonymous, an earlier version's leaf would reveal its origin.
             earlier.extend(
                 self.visible(version)?
                     .map(|it| Visible { is_anonymous: it.is_anonymous || current.is_anonymous, ..it }),
@@ -135,7 +127,7 @@ impl Scanner<'_> {
         let membership = self.context.hub.membership();
         let facts = |visible: &Visible| {
             let ObjectHandle { object, origin, stored, units, .. } = &visible.handle;
-            // Fingerprints are in the manifest, where an anonymous origin could be guessed from them.
+            // Omit an anonymous origin, because it could be guessed from the fingerprints in the manifest.
             let hub = membership.roster.hub(origin).filter(|_| !visible.is_anonymous);
             let origin = hub.map(|hub| (hub.domain.clone(), object.log, object.index));
             (object.uuid, object.version, *stored, *units, visible.grant, origin)
@@ -144,13 +136,13 @@ impl Scanner<'_> {
         Ok(Some(Member { current, earlier, fingerprint: fingerprint(&codec::encode(&facts)) }))
     }
 
-    /// Past the cache, which a scan of everything would fill.
+    /// Bypasses the grant cache, which a full scan would flood.
     fn visible(&self, handle: ObjectHandle) -> Result<Option<Visible>, StoreError> {
         let grant = self.reader.superseded_grant(&handle)?;
         Ok(grant.map(|grant| Visible { handle, is_anonymous: grant.is_anonymous(), grant: grant.digest() }))
     }
 
-    /// A version that is stored again after damage has two rows in the feed. It belongs to the range of the later one.
+    /// A repaired version appears twice in the change feed. Keeps it only in the range of the later entry.
     fn drop_repaired(&self, scanned: &mut Scanned) -> Result<(), StoreError> {
         while let Some(latest) = scanned.members.iter().map(|member| member.current.handle.stored).max()
             && self.context.access.cursor_at(latest)? >= scanned.until
@@ -161,7 +153,7 @@ impl Scanner<'_> {
     }
 }
 
-/// Drops the rows after the one that can fill the part, which the next part would examine again. Returns whether there were any.
+/// Truncates `rows` once they can fill the part, to avoid examining the rest twice. Returns whether any were dropped.
 fn cut(rows: &mut Vec<(Cursor, ObjectHandle)>, mut room: u64) -> bool {
     let fills = |(_, stored): &(Cursor, ObjectHandle)| {
         room = room.saturating_sub(stored.units + OBJECT_WEIGHT);
@@ -171,7 +163,7 @@ fn cut(rows: &mut Vec<(Cursor, ObjectHandle)>, mut room: u64) -> bool {
     rows.drain(kept..).len() > 0
 }
 
-/// A short hash by which a part remembers its objects. A collision costs one scan.
+/// A compact hash for tracking which objects are in a part. A collision only causes an extra scan.
 pub(super) fn short_hash(uuid: &ObjectUuid) -> u32 {
     let mut hasher = DefaultHasher::new();
     uuid.0.hash(&mut hasher);

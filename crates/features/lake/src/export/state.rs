@@ -1,4 +1,4 @@
-//! The files of a lake and its manifest, kept in step.
+//! Keeps a lake's files and its manifest consistent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,28 +13,26 @@ use crate::error::LakeError;
 use crate::tables::{Table, empty_file};
 use crate::target::Target;
 
-/// What a lake holds after an update.
+/// The result of updating a lake.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
-    /// Rows by table; for a log, its leaves.
+    /// Row count per table, or the number of leaves for a log export.
     pub rows: BTreeMap<String, u64>,
     /// Files that this update wrote.
     pub files_written: u64,
 }
 
-/// What is known of a lake.
 pub(super) struct State {
     hub: String,
     account: Option<String>,
     pub(super) parts: Vec<Part>,
     files: BTreeSet<(Table, u64)>,
-    /// The manifest as it is stored.
     pub(super) stored: Option<Vec<u8>>,
     pub(super) files_written: u64,
 }
 
 impl State {
-    /// Compares a manifest with the files. Parts from before a restore of the hub are dropped, and so are those of another format.
+    /// Reconciles a manifest with the existing files. Drops parts that predate a restore of the hub or have another format.
     pub(super) fn load(target: &dyn Target, access: &Access, manifest: Manifest) -> Result<Self, LakeError> {
         let mut files = BTreeSet::new();
         for table in Table::ALL {
@@ -61,7 +59,7 @@ impl State {
         Ok(Self { hub: manifest.hub, account: manifest.account, parts, files, stored: None, files_written: 0 })
     }
 
-    /// Whether it is of the manifest's account.
+    /// Whether this state belongs to the manifest's account.
     pub(super) fn is_of(&self, manifest: &Manifest) -> bool {
         self.account == manifest.account
     }
@@ -82,14 +80,15 @@ impl State {
         Ok(())
     }
 
-    /// Deletes the files of all parts but those that `keep` accepts. It needs no manifest, and so no space: [`Self::load`] misses them.
+    /// Deletes the files of parts that `keep` rejects. Works on a full target because it writes no manifest; [`Self::load`] detects
+    /// the missing files.
     pub(super) fn retain_files(&mut self, target: &dyn Target, keep: impl Fn(&Part) -> bool) -> Result<(), LakeError> {
         let kept: BTreeSet<u64> = self.parts.iter().filter(|part| keep(part)).map(|part| part.written.number).collect();
         let others = self.files.iter().filter(|(_, number)| *number != EMPTY && !kept.contains(number));
         others.copied().collect::<Vec<_>>().into_iter().try_for_each(|file| self.delete(target, file))
     }
 
-    /// Gives each table its file without rows.
+    /// Writes each table's empty placeholder file, if missing.
     pub(super) fn create_tables(&mut self, target: &dyn Target) -> Result<(), LakeError> {
         for table in Table::ALL {
             if !self.files.contains(&(table, EMPTY)) {
@@ -99,7 +98,6 @@ impl State {
         Ok(())
     }
 
-    /// Replaces files of the part at a position.
     pub(super) fn replace(
         &mut self,
         target: &dyn Target,
@@ -125,7 +123,7 @@ impl State {
             written.objects = Some(rendered.objects);
         }
         if let Some(part) = self.parts.get_mut(position) {
-            // An object that could not be opened is tried again with the part's next scan, not with every update.
+            // Retry an unreadable object only when its part is next scanned, not on every update.
             (part.objects, part.sightings) = (written.objects.unwrap_or_default(), rendered.sightings);
             (part.written, part.is_stale) = (written, false);
         }
@@ -142,7 +140,7 @@ impl State {
     }
 
     fn put(&mut self, target: &dyn Target, file: (Table, u64), content: Vec<u8>) -> Result<(), LakeError> {
-        // First, because a request that fails may still have been carried out.
+        // Record the file first, because a failed request may still have created it.
         self.files.insert(file);
         self.files_written += 1;
         target.put(&file_path(file.0, file.1), content)

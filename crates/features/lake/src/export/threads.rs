@@ -1,4 +1,4 @@
-//! Spreads work on objects over the cores.
+//! Processes objects in parallel.
 
 use std::num::NonZero;
 use std::panic::resume_unwind;

@@ -15,13 +15,12 @@ use parquet::schema::parser::parse_message_type;
 
 use super::schema::{Kind, SHARED_AT, Table};
 
-/// Rows, and bytes of text, at which a row group is encoded.
+/// A row group is flushed when it reaches this many rows, or this many bytes of text.
 const GROUP_ROWS: usize = 16_384;
 const GROUP_BYTES: usize = 4 << 20;
 /// The end of the year 9999. Engines fail on later times, which are stored as null.
 const SECONDS_MAX: u64 = 253_402_300_799;
 
-/// One value of a row.
 #[derive(Clone, Copy)]
 pub(super) enum Cell<'a> {
     Text(Option<&'a str>),
@@ -31,7 +30,7 @@ pub(super) enum Cell<'a> {
     Flag(bool),
 }
 
-/// The files of one part, which several threads fill. A table without rows has none.
+/// The files of one part, shared by several threads. A table without rows has no file.
 #[derive(Default)]
 pub(crate) struct Files(Mutex<BTreeMap<Table, (Writer, u64)>>);
 
@@ -46,11 +45,10 @@ type Writer = SerializedFileWriter<Vec<u8>>;
 struct Group {
     columns: Vec<Values>,
     rows: usize,
-    /// The texts of all columns.
     text: Vec<u8>,
 }
 
-/// The values of one column. Only the list of its kind is used.
+/// The values of one column. Only the vector that matches `kind` is used.
 struct Values {
     kind: Kind,
     /// Parquet's definition levels: 0 for null.
@@ -60,7 +58,7 @@ struct Values {
     flags: Vec<bool>,
 }
 
-/// A file without rows. Engines refuse a table that has no file.
+/// Encodes a file without rows. Query engines reject a table that has no files.
 pub(crate) fn empty_file(table: Table) -> Result<Vec<u8>> {
     writer(table)?.into_inner()
 }
@@ -109,7 +107,6 @@ impl Batch<'_> {
         self.groups.remove(&table).map_or(Ok(()), |group| self.files.add(table, group))
     }
 
-    /// Adds the remaining rows to the files.
     pub(crate) fn finish(self) -> Result<()> {
         self.groups.into_iter().try_for_each(|(table, group)| self.files.add(table, group))
     }
@@ -138,7 +135,7 @@ impl Values {
         self.levels.push(pushed.is_some().into());
     }
 
-    /// Most columns repeat the row before, whose text is then shared.
+    /// Reuses the previous row's text if it is equal, as it is in most columns.
     fn push_text(&mut self, text: &[u8], all_text: &mut Vec<u8>) {
         let repeated = self.texts.last().cloned().filter(|last| all_text.get(last.clone()) == Some(text));
         self.texts.push(repeated.unwrap_or_else(|| {

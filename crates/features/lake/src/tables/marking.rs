@@ -1,11 +1,12 @@
-//! A marking as the tags that state it, so that what is derived from rows can be published under the union of their tags.
+//! Converts a marking to tags, so that data derived from rows can be published under the union of the rows' tags.
 
 use std::collections::BTreeSet;
 
 use cresset_hub::text::time;
 use cresset_protocol::object::marking::{IdentifierRole, Marking};
 
-/// A JSON array of tags. Sharing groups and classifications have no tag that a hub reads: it holds an object with these for review.
+/// Returns a JSON array of tags. Hubs do not parse the tags for sharing groups and classifications, and hold an object with such a
+/// tag for review.
 pub(super) fn tags(marking: &Marking) -> String {
     let mut tags = vec![marking.tlp.label().to_lowercase(), marking.pap.label().to_owned()];
     tags.extend(marking.strip_attribution.then(|| "tlp:ex:chr".to_owned()));
@@ -49,7 +50,7 @@ mod tests {
 
     use super::*;
 
-    /// The marking of an event with the tags of a marking.
+    /// Converts a marking to tags, and parses them back from an event.
     fn read_back(handling: Handling) -> Marking {
         let tags: Vec<String> = serde_json::from_str(&tags(&Marking::stated(handling).unwrap())).unwrap();
         let tags: Value = tags.iter().map(|name| json!({ "name": name })).collect();

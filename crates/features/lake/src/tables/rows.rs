@@ -25,19 +25,17 @@ use super::encode::Cell::{self, Flag, Integer, Text, Time};
 use super::marking;
 use super::schema::Table;
 
-/// Longer values, such as detection rules and reports, are cut.
+/// Longer values, such as detection rules and reports, are truncated.
 const VALUE_BYTES_MAX: usize = 8 << 10;
 
-/// A version of an object.
 pub(crate) struct Version {
     pub(crate) number: ObjectVersion,
     /// When it was stored at this hub.
     pub(crate) stored: UnixSeconds,
-    /// `None` if its origin must not be named, because a leaf names it.
+    /// `None` if the origin must stay anonymous, because the leaf would reveal it.
     pub(crate) leaf: Option<Leaf>,
 }
 
-/// Where a version was logged.
 pub(crate) struct Leaf {
     pub(crate) hub: String,
     pub(crate) country: String,
@@ -47,7 +45,6 @@ pub(crate) struct Leaf {
     pub(crate) hash: String,
 }
 
-/// An object that is turned into rows.
 pub(crate) struct Object<'a> {
     formats: &'a Formats,
     view: &'a VerifiedView,
@@ -55,9 +52,9 @@ pub(crate) struct Object<'a> {
     current: &'a Version,
     /// Oldest first.
     earlier: &'a [Version],
-    /// The container's marking, which holds for every row.
+    /// The container's marking, which applies to every row.
     outer: Marking,
-    /// Each marking so far, merged with the container's, and its tags.
+    /// Caches each marking's merge with the container's marking, and the resulting tags.
     markings: BTreeMap<Marking, (Marking, String)>,
 }
 
@@ -79,7 +76,7 @@ impl<'a> Object<'a> {
         Self { formats, view, uuid: view.share().uuid.hyphenated(), current, earlier, outer, markings: BTreeMap::new() }
     }
 
-    /// Adds its rows of every table but the sightings.
+    /// Adds the object's rows to every table except `sightings`.
     pub(crate) fn add_content(&mut self, batch: &mut Batch<'_>) -> Result<()> {
         self.add_summary(batch)?;
         self.add_provenance(batch)?;
@@ -92,7 +89,7 @@ impl<'a> Object<'a> {
         }
     }
 
-    /// Adds sightings, each with the hub that reported it, if that may be named, and that hub's marking.
+    /// Adds sightings. Each comes with the reporting hub (if it may be named) and that hub's marking.
     pub(crate) fn add_sightings<'s>(
         &mut self,
         batch: &mut Batch<'_>,
@@ -151,13 +148,13 @@ impl<'a> Object<'a> {
         Ok(())
     }
 
-    /// One row for each observable that a value states, or one without if it states none.
+    /// Adds one row per observable in each value, or a single row with a null observable if the value has none.
     fn add_observables(&mut self, batch: &mut Batch<'_>) -> Result<()> {
         let schema = self.formats.schema(&self.view.share().media_type);
         let dated = |version: &Version| (last_modified(schema, version.number, &Units::default()), version.shared_at());
         let earlier: Vec<(u64, u64)> = self.earlier.iter().map(dated).collect();
         for indicator in indicators(schema, self.view) {
-            // A new version does not make its unchanged values new.
+            // An unchanged value keeps the time at which it was first shared.
             let first = earlier.iter().find(|(modified, _)| *modified >= indicator.modified);
             let shared_at = first.map_or(self.current.shared_at(), |(_, shared_at)| *shared_at);
             let uuid = indicator.uuid.hyphenated();
@@ -205,9 +202,9 @@ impl<'a> Object<'a> {
             }
             Ok(())
         });
-        // One object must not stop the lake.
+        // One malformed object must not stop the export.
         if let Err(error) = read {
-            tracing::warn!(object = self.uuid, %error, "an IntelMQ batch cannot be read to its end");
+            tracing::warn!(object = self.uuid, %error, "cannot read the rest of an IntelMQ batch");
         }
         encoded
     }
@@ -242,7 +239,7 @@ impl<'a> Object<'a> {
         let document = self.formats.rebuild(self.view).ok().and_then(|bytes| String::from_utf8(bytes).ok());
         let document = document.unwrap_or_default();
         let Ok(alert) = serde_json::from_str::<Alert>(&document) else {
-            tracing::warn!(object = self.uuid, "an alert cannot be read and has no row");
+            tracing::warn!(object = self.uuid, "skipping an unreadable alert");
             return Ok(());
         };
         let marking = self.view.units().markings().fold(self.outer.clone(), |strictest, one| strictest.merge(one));

@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use self::Kind::{Flag, Integer, Text, Time, Word};
 
-/// A table of the lake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Table {
@@ -22,7 +21,7 @@ pub(crate) enum Table {
 pub(super) enum Kind {
     /// Text that seldom repeats.
     Text,
-    /// Text that repeats, and is worth a dictionary.
+    /// Text that repeats often and is dictionary-encoded.
     Word,
     Integer,
     /// UTC, without a zone: engines differ in how they show zones.
@@ -32,10 +31,10 @@ pub(super) enum Kind {
 
 pub(super) type Column = (&'static str, Kind);
 
-/// The only column with statistics, by which engines skip files. Those of other columns would copy values into the files' metadata.
+/// The only column with statistics, which let engines skip files. Statistics on other columns would leak values into file metadata.
 pub(super) const SHARED_AT: &str = "shared_at";
 
-/// Every table begins with these.
+/// The leading columns of every table.
 const COMMON: [Column; 10] = [
     ("object_uuid", Word),
     ("object_version", Integer),
@@ -60,7 +59,7 @@ impl Table {
         Self::Topics,
     ];
 
-    /// Its name, which is that of its folder.
+    /// The name of the table and of its directory.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Objects => "objects",

@@ -1,4 +1,4 @@
-//! A directory as a target. Its files are for the hub's user and group.
+//! A local directory as an export target. Only the hub's user and group can read the files.
 
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind, Read, Write};
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use super::{READ_BYTES_MAX, Target};
 use crate::error::LakeError;
 
-/// Every file is written under this name first. There is only one, so the next write removes what a crash left.
+/// The temporary name for every write. A single name means that the next write cleans up after a crash.
 const UNFINISHED: &str = ".new";
 const FILE_MODE: u32 = 0o640;
 const FOLDER_MODE: u32 = 0o750;
@@ -45,7 +45,7 @@ impl Target for Directory {
         let path = self.0.join(path);
         let folder = path.parent().unwrap_or(&self.0);
         if_present(fs::remove_file(&path).and_then(|()| sync(folder))).map_err(LakeError::file(&path))?;
-        // As in a bucket, a folder goes with its last file.
+        // As in a bucket, remove the directory with its last file.
         let _ = fs::remove_dir(folder);
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Where files go. Paths are relative, with `/`. Every call blocks.
+//! Export targets. Paths are relative and separated by `/`. All calls block.
 
 mod directory;
 mod s3;
@@ -13,13 +13,12 @@ const READ_BYTES_MAX: usize = 64 << 20;
 
 /// A directory, or a folder of an S3 bucket.
 pub(crate) trait Target {
-    /// `None` if there is no such file.
     fn get(&self, path: &str) -> Result<Option<Vec<u8>>, LakeError>;
 
-    /// Creates or replaces a file, durably and at once.
+    /// Creates or replaces a file, durably and atomically.
     fn put(&self, path: &str, content: Vec<u8>) -> Result<(), LakeError>;
 
-    /// A file that is absent is no error.
+    /// Deletes a file. Succeeds if the file does not exist.
     fn delete(&self, path: &str) -> Result<(), LakeError>;
 
     /// The paths of the files below a folder.

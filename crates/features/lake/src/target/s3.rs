@@ -1,4 +1,4 @@
-//! A folder of an S3 bucket as a target. Requests are signed with AWS Signature Version 4, and leave through [`Remote`].
+//! An S3 bucket prefix as an export target. Requests are signed with AWS Signature Version 4 and sent through [`Remote`].
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -20,11 +20,10 @@ use crate::error::LakeError;
 const SIGNATURE_S: u64 = 900;
 /// A page of a listing has 1,000 entries.
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
-/// Files of one listing: the tiles of a log with 10^8 leaves.
+/// Maximum number of files in a listing: enough for the tiles of a log with 10^8 leaves.
 const LISTED_MAX: usize = 1_000_000;
-/// Pauses before a request is repeated. S3 servers answer 500 and 503 in normal operation.
+/// Delays between retries. S3 servers return 500 and 503 even in normal operation.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(1)];
-/// Longest error code that is quoted.
 const CODE_CHARS_MAX: usize = 60;
 
 pub(crate) struct Bucket {
@@ -81,7 +80,7 @@ impl Target for Bucket {
         let prefix = self.key(folder) + "/";
         let mut paths = Vec::new();
         let mut token = None::<String>;
-        // Pages are counted too, because they may be empty.
+        // Also limit the number of pages, because pages may be empty.
         for _ in 0..LISTED_MAX / 100 {
             let continuation = token.as_deref().map(|token| ("continuation-token", token));
             let query: Vec<_> = continuation.into_iter().chain([("list-type", "2"), ("prefix", &*prefix)]).collect();
@@ -98,7 +97,7 @@ impl Target for Bucket {
         Err(LakeError::Foreign("more than a million files"))
     }
 
-    /// A bucket that never had versioning states no status; a suspended one still keeps earlier versions.
+    /// A bucket that never had versioning reports no status. With suspended versioning it still keeps old versions.
     fn check_unversioned(&self) -> Result<(), LakeError> {
         let settings = self.ask_bucket(&[("versioning", "")])?;
         match element(&settings, "Status") {
@@ -134,7 +133,7 @@ impl Bucket {
                 let signed = self.sign(verb, key, query);
                 let request = self.remote.request_with_query(method(verb), key, signed.query()).body(body.clone());
                 let response = self.remote.send(request, bytes_max).await?;
-                // A longer pause than ours is the runner's to keep.
+                // If `Retry-After` exceeds our delay, fail and let the connector runner wait.
                 let asked = retry_after(&response.headers).unwrap_or_default();
                 match pauses.next().filter(|pause| response.status.is_server_error() && asked <= *pause) {
                     Some(pause) => tokio::time::sleep(pause).await,
@@ -169,7 +168,7 @@ fn method(verb: Verb) -> Method {
     }
 }
 
-/// Only the code of an error is kept: its message may repeat the signed request.
+/// Returns the body, or an error with only the S3 error code, because the message may echo the signed request.
 fn body_of(verb: Verb, response: Response) -> Result<Vec<u8>, LakeError> {
     if response.status.is_success() {
         return Ok(response.body);
@@ -184,7 +183,7 @@ fn body_of(verb: Verb, response: Response) -> Result<Vec<u8>, LakeError> {
     })
 }
 
-/// The text of the first XML element of a name.
+/// Returns the text of the first XML element called `name`.
 fn element<'x>(xml: &'x str, name: &str) -> Option<&'x str> {
     Some(xml.split_once(&format!("<{name}>"))?.1.split_once('<')?.0.trim())
 }

@@ -113,7 +113,7 @@ fn try_update(job: &Job) -> Result<(), LakeError> {
     block_in_place(|| job.update(&CancellationToken::new()))
 }
 
-/// An update that counts in the lake's health.
+/// Runs an update whose result is recorded in the lake's health status.
 async fn update_now(job: &Job) -> Result<(), Failure> {
     job.handle.run_now(async { try_update(job).map_err(|error| error.failure()) }).await
 }

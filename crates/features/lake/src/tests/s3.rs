@@ -1,4 +1,4 @@
-//! A bucket that fails at chosen moments, which a real server does not.
+//! Tests against a mock S3 bucket with fault injection.
 
 use std::sync::Arc;
 
@@ -17,9 +17,9 @@ struct Bucket {
     files: BTreeMap<String, Vec<u8>>,
     /// The keys of all writes, in order.
     written: Vec<String>,
-    /// Writes after so many are refused.
+    /// Writes beyond this count fail.
     writes_max: Option<usize>,
-    /// After that, so is everything else.
+    /// Whether all other requests also fail once `writes_max` is reached.
     is_lost_when_full: bool,
     versioning: &'static str,
 }
@@ -93,7 +93,7 @@ impl Setup {
         }))
     }
 
-    /// Lets so many more writes succeed.
+    /// Allows `writes` more writes to succeed.
     fn allow(&self, writes: Option<usize>) {
         let mut bucket = self.bucket.lock();
         bucket.writes_max = writes.map(|writes| bucket.written.len() + writes);
@@ -148,7 +148,7 @@ async fn a_withdrawal_reaches_a_full_bucket() {
     assert_eq!(setup.download().values(), expected);
 }
 
-/// The update ends after each of its writes in turn. What it was adding is then withdrawn, so the hub is as the manifest last saw it.
+/// Aborts the update after each write in turn. The added data is then withdrawn, so that the hub matches the old manifest again.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_crash_after_any_write_leaves_nothing_behind() {
     let setup = Setup::start().await;

@@ -1,4 +1,4 @@
-//! What the rows hold.
+//! Tests of row contents.
 
 use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
 use cresset_interop::sightings::{Sighting, SightingKind};

@@ -1,4 +1,4 @@
-//! How the files follow the hub.
+//! Tests that the files track changes at the hub.
 
 use cresset_hub::datasets::Dataset;
 use cresset_hub::text::time;
@@ -60,7 +60,7 @@ async fn expiry_policy_and_a_disabled_account_reach_the_files() {
     context.accounts.change(&id, |account| account.disabled = None).unwrap();
     assert_eq!(values(), ["green.example"]);
 
-    // Not even if the first was removed. Its id must be configured.
+    // The same applies after the first account is removed: the new account must be configured by id.
     let pin = format!("removed {ACCOUNT}");
     context.storage.key_values(Dataset::LakeAccounts).set("test", pin.as_bytes()).unwrap();
     assert!(matches!(try_update(&job), Err(LakeError::Account(PinError::Removed(_)))) && fixture.values().is_empty());
@@ -89,7 +89,7 @@ async fn a_target_that_was_away_catches_up() {
     let status = job.status().target;
     assert_eq!((fixture.values(), status.backlog, status.error), (vec!["b.example".to_owned()], 0, None));
 
-    // Lost while the hub runs.
+    // The lake is deleted while the hub is running.
     std::fs::remove_dir_all(fixture.lake()).unwrap();
     update(&job);
     assert_eq!(fixture.values(), ["b.example"]);
