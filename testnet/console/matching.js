@@ -16,7 +16,7 @@ export async function aValueIsMatchedApprovedAndRevealed({ browser, at, ee, chan
   await asker.getByLabel("Values").fill("QUIET-relay[.]example\nunseen.example");
   await press(asker, "Ask the hubs");
   assert.doesNotMatch(asker.url(), /relay/, "asked values stay out of URLs");
-  await shows(asker, /Estonia\s+Waiting\s+A person there approves/);
+  await shows(asker, /Estonia\s+Waiting\s+It requires manual approval/);
 
   const holder = await signIn(browser, ee, "duty-officer");
   await press(holder, "Matching", "link");

@@ -12,21 +12,20 @@ use crate::send::Outgoing;
 use crate::service::{Matching, new_id};
 use crate::views::{ReceivedQuery, ReceivedState};
 
-/// Refusals that one hub gets in a day. Each costs a signature, so its further queries are dropped.
+/// Maximum refusals sent to one hub per day. Each costs a signature, so further queries are dropped.
 const REFUSALS_MAX: u64 = 256;
 
-/// What to do with a query now.
 enum Reply {
-    /// With the offer and the evaluated elements.
+    /// Answer with the offer's id and the evaluated elements.
     Answer(ObjectUuid, Vec<Element>),
     Refuse(Cause),
     AskPerson,
-    /// An offer for the asker is being made or checked.
+    /// The offer for the querying hub is still being built or revalidated.
     Wait,
 }
 
 impl Matching {
-    /// Approves or refuses a query that waits for a person. `by` names that person.
+    /// Approves or refuses a query that awaits manual approval. `by` identifies the operator.
     pub async fn decide(
         self: &Arc<Self>,
         by: String,
@@ -35,8 +34,8 @@ impl Matching {
     ) -> Result<ReceivedQuery, ServiceError> {
         self.blocking(move |matching| {
             let absent = || {
-                ServiceError::not_found_text("no such query waits for approval")
-                    .hint("`cresset match list` shows those that do; a query ends after two days")
+                ServiceError::not_found_text("no such query is waiting for approval")
+                    .hint("`cresset match list` shows pending queries; a query expires after two days")
             };
             let handle = matching.messages().current(&id)?.ok_or_else(absent)?;
             {
@@ -46,19 +45,19 @@ impl Matching {
                     if approves { Decision::Approved } else { Decision::Refused(Cause::Declined.name().to_owned()) };
                 matching.records.put(&Received { decision, by: Some(by.clone()), ..waiting.ok_or_else(absent)? })?;
             }
-            tracing::info!(query = %id.hyphenated(), by, approves, "a person has decided on a query");
-            // The decision stands, and the background task tries again.
+            tracing::info!(query = %id.hyphenated(), by, approves, "an operator decided on a match query");
+            // On failure the decision stays stored, and the background task retries the reply.
             if let Err(error) = matching.take_query(&handle) {
-                tracing::warn!(query = %id.hyphenated(), %error, "the reply to a query waits");
+                tracing::warn!(query = %id.hyphenated(), %error, "cannot reply to a match query yet");
             }
             Ok(matching.received_query(&matching.received(&handle)?.ok_or_else(absent)?))
         })
         .await
     }
 
-    /// Does what can be done about another hub's query, and says whether that was all.
+    /// Processes another hub's query. Returns `true` if it is finished, or `false` if it must be retried later.
     pub(crate) fn take_query(&self, handle: &ObjectHandle) -> Result<bool, ServiceError> {
-        // The asker may have a roster that this hub has not got yet.
+        // The querying hub may have a newer roster than this hub.
         if !self.takes_part(&handle.origin) {
             return Ok(false);
         }
@@ -144,7 +143,7 @@ impl Matching {
             return Ok(Reply::Wait);
         }
         let needs_person = query.decision == Decision::Open && self.needs_approval();
-        // Nobody is asked about more than the quota would allow.
+        // Count pending queries too, so that operators are never asked to approve more than the quota allows.
         let wanted = query.size as u64 + if needs_person { self.waiting_elements(&query.hub)? } else { 0 };
         let quota = self.hub.membership().roster.hub(asker).map_or(0, |hub| config.quota_of(hub));
         if query.decision != Decision::Charged && usage.elements + wanted > quota {
@@ -159,7 +158,8 @@ impl Matching {
         })
     }
 
-    /// The charge and the decision are one durable write before the reply, so that no crash lets a query be free or cost twice.
+    /// Stores the quota charge and the decision atomically before replying, so that a query is charged exactly once despite
+    /// crashes.
     fn send_reply(&self, outgoing: Outgoing, query: Received, usage: &Usage) -> Result<bool, ServiceError> {
         if let Err(error) = outgoing.recipients() {
             return self.close(query, Some(error.message));
@@ -194,7 +194,7 @@ impl Matching {
     }
 }
 
-/// It begins like the query's, and the rest cannot be guessed: another hub could otherwise take it first.
+/// The reply's id shares a prefix with the query's. The rest is random, so that no other hub can claim the id first.
 fn reply_id(query: &ObjectUuid) -> ObjectUuid {
     let range = answer_ids(query);
     let mut id = new_id();

@@ -16,11 +16,10 @@ use crate::service::{Matching, new_id};
 use crate::values::{VALUES_MAX, answered_tag, blinded, read_values};
 use crate::views::AskForm;
 
-/// Characters of a reason.
 const REASON_CHARS_MAX: usize = 500;
 
 impl Matching {
-    /// Sends one query to all holders, and returns its UUID. `by` names who asks.
+    /// Sends one query to all selected hubs and returns its UUID. `by` identifies the requester.
     pub async fn ask(self: &Arc<Self>, by: String, form: AskForm) -> Result<ObjectUuid, ServiceError> {
         self.blocking(move |matching| matching.send_query(by, &form)).await
     }
@@ -28,17 +27,17 @@ impl Matching {
     fn send_query(&self, by: String, form: &AskForm) -> Result<ObjectUuid, ServiceError> {
         let question = Question { reason: form.reason.trim().to_owned(), values: read_values(&form.values)? };
         if question.values.is_empty() {
-            return Err(ServiceError::usage("there is no value to ask for").hint("give one value on each line"));
+            return Err(ServiceError::usage("the query contains no values").hint("give one value on each line"));
         }
         if question.reason.chars().count() > REASON_CHARS_MAX {
-            return Err(ServiceError::usage(format!("a reason has at most {REASON_CHARS_MAX} characters")));
+            return Err(ServiceError::usage(format!("the reason must have at most {REASON_CHARS_MAX} characters")));
         }
         let to = self.holders(&form.to)?;
         self.check_ready()?;
         let size = QUERY_SIZES.into_iter().find(|size| *size >= question.values.len()).unwrap_or(VALUES_MAX);
         let id = new_id();
         let seed = new_seed()?;
-        // Any input under a fresh blind is a random element, so the empty key pads.
+        // Pad with the empty key: with a fresh blind, any input gives a random element.
         let key = |position: usize| question.values.get(position).map_or("", |value| value.key.as_str());
         let elements = (0..size).map(|position| blinded(&Blind::of_seed(&seed, position), key(position))).collect();
         let outgoing = self.plan(id, Body::Query { elements }, to.clone())?;
@@ -56,7 +55,7 @@ impl Matching {
             holders: to.iter().map(|hub| (hub.to_string(), outcome(hub))).collect(),
             reveals: Vec::new(),
         };
-        // Before the query is out, because an answer can be here within milliseconds.
+        // Store the record before sending, because a response can arrive within milliseconds.
         self.records.put(&asked)?;
         if let Err(error) = self.release(outgoing) {
             self.forget(&asked)?;
@@ -82,13 +81,13 @@ impl Matching {
         self.records.apply(vec![removed(asked)])
     }
 
-    /// `None` once it is destroyed, or due to be.
+    /// Returns the query's values and reason, or `None` if they are destroyed or expired.
     pub(crate) fn question(&self, asked: &Asked) -> Result<Option<Question>, ServiceError> {
         let text = self.secrets.get(asked.question)?.filter(|_| self.now() < asked.at.saturating_add(KEPT_S));
         text.map(|text| decode(&text)).transpose()
     }
 
-    /// Notes what an answer or a refusal says, and returns whether that is final. Only a hub's first reply counts.
+    /// Records an answer or refusal and returns whether the outcome is final. Only a hub's first reply counts.
     pub(crate) fn take_reply(&self, handle: &ObjectHandle) -> Result<bool, ServiceError> {
         let Some(MatchMessage { body, .. }) = self.open(handle)? else { return Ok(true) };
         let (Body::Answer { query, .. } | Body::Refusal { query, .. }) = &body else { return Ok(true) };
@@ -127,7 +126,7 @@ impl Matching {
         let (Some(seed), Some(question)) = (self.secrets.seed(asked.blinds)?, self.question(asked)?) else {
             return Ok(None);
         };
-        // Only the offer that the answer names: under any other key, every value would read as absent.
+        // Use only the offer that the answer refers to. With another offer's key, every value would appear absent.
         let Some(handle) = self.messages().current(offer)?.filter(|handle| handle.origin == *holder) else {
             return Ok(Some(Outcome::OfferMissing));
         };

@@ -1,4 +1,4 @@
-//! The background work: keeping the offer up to date, handling messages as they arrive, and destroying what has had its time.
+//! Background tasks that keep the offer up to date, process incoming messages and destroy expired data.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,12 +21,11 @@ use crate::records::{Asked, DAY_S, KEPT_S, Received, Usage, removed};
 use crate::service::{Matching, is_of_kind};
 use crate::{control, pages};
 
-/// Rows of the change feed that are read at a time.
 const FEED_PAGE: usize = 1_024;
-/// How often secrets and records are looked through for those to destroy.
+/// How often expired secrets and records are destroyed.
 const SWEEP_EVERY_S: u64 = 300;
 
-/// The messages that are not dealt with. Nothing of it is stored: after a start, all messages of the last two days are looked at again.
+/// Unprocessed messages. Kept in memory only: after a restart, all messages of the last two days are checked again.
 #[derive(Default)]
 pub(crate) struct Inbox {
     cursor: Option<String>,
@@ -34,7 +33,7 @@ pub(crate) struct Inbox {
     swept: Option<u64>,
 }
 
-/// Each has a task of its own, so that a large offer delays no answer.
+/// The tasks run separately, so that building a large offer does not delay answers.
 enum Task {
     Offer(Arc<Matching>),
     Messages(Arc<Matching>, Inbox),
@@ -125,8 +124,7 @@ impl Matching {
         }
     }
 
-    /// Handles the messages that have arrived. Those that had to wait are tried again if `retries`, or if anything came that they may
-    /// have waited for.
+    /// Processes new messages. Postponed messages are retried if `retries` is set or any new message has arrived.
     pub(crate) fn take_messages(&self, inbox: &mut Inbox, retries: bool) -> Result<(), ServiceError> {
         let now = self.now();
         if inbox.swept.is_none_or(|swept| now.abs_diff(swept) >= SWEEP_EVERY_S) {
@@ -153,7 +151,7 @@ impl Matching {
         Ok(())
     }
 
-    /// Returns whether there were any.
+    /// Adds new messages to the inbox and returns whether there were any.
     fn note_arrivals(&self, inbox: &mut Inbox) -> Result<bool, ServiceError> {
         let Some(cursor) = inbox.cursor.clone() else {
             let head = self.access.encode_cursor(self.access.feed_head()?)?;
@@ -174,11 +172,11 @@ impl Matching {
         Ok(has_any)
     }
 
-    /// Returns whether it is dealt with.
+    /// Returns whether the message is fully processed.
     fn take_message(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
         match self.messages().current(id)?.filter(|handle| handle.origin != self.hub.id()) {
             Some(handle) if is_of_kind(&handle, "query") => self.take_query(&handle),
-            // An offer is opened when an answer names it.
+            // Offers are only opened when an answer refers to them.
             Some(handle) if !is_of_kind(&handle, "offer") => self.take_reply(&handle),
             _ => Ok(true),
         }

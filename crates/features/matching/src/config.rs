@@ -1,34 +1,34 @@
-//! `[matching]`: the holder's consent.
+//! The `[matching]` section, with which a hub agrees to answer queries.
 
 use std::collections::BTreeMap;
 
 use cresset_protocol::membership::roster::HubEntry;
 use serde::Deserialize;
 
-/// Lets one hub try every address of a /16 in 32 days.
+/// The default quota. At this rate, one hub needs 32 days to try every address of a /16.
 const PER_DAY: u64 = 2_048;
 
 /// `[matching]`. Without the section a hub can ask, but offers nothing and refuses every query.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct MatchingConfig {
-    /// The account whose view of the matchable objects is offered. By default that of a system of the own organisation.
+    /// The account whose visible matchable objects are offered. Defaults to the access of a system in the hub's own organisation.
     pub account: Option<String>,
-    /// Who agrees to each answer.
+    /// Whether answers need manual approval.
     pub answer: Consent,
-    /// Elements, padding included, that are answered for each hub in a day of UTC.
+    /// The quota of query elements, including padding, per hub and UTC day.
     pub per_day: u64,
-    /// Other quotas, by a hub's country, domain or id.
+    /// Quota overrides, keyed by a hub's country, domain or id.
     pub per_day_for: BTreeMap<String, u64>,
 }
 
-/// Who agrees to each answer.
+/// Whether answers need manual approval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Consent {
-    /// Nobody: the quota decides.
+    /// Answer automatically within the quota.
     Auto,
-    /// A person, who sees the hub and the size of its query.
+    /// An operator approves each query, seeing only the querying hub and the query's size.
     Ask,
 }
 
@@ -39,13 +39,13 @@ impl Default for MatchingConfig {
 }
 
 impl MatchingConfig {
-    /// The quota of a hub. An entry for the hub itself comes before one for its country.
+    /// Returns a hub's quota. An entry for the hub takes precedence over one for its country.
     pub(crate) fn quota_of(&self, hub: &HubEntry) -> u64 {
         let named = |name: &String| self.per_day_for.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
         names(hub).iter().find_map(named).map_or(self.per_day, |(_, quota)| *quota)
     }
 
-    /// A key of `per_day_for` that names none of these hubs.
+    /// Returns a key of `per_day_for` that matches none of `hubs`.
     pub(crate) fn unknown_hub(&self, hubs: &[HubEntry]) -> Option<&String> {
         self.per_day_for.keys().find(|key| !hubs.iter().flat_map(names).any(|name| key.eq_ignore_ascii_case(&name)))
     }

@@ -1,4 +1,4 @@
-//! The control routes behind `cresset match`. Values travel in bodies, never in paths.
+//! The control routes behind `cresset match`. Queried values are sent in request bodies, never in paths.
 
 use std::sync::Arc;
 
@@ -16,14 +16,13 @@ use serde::{Deserialize, Serialize};
 use crate::service::Matching;
 use crate::views::{Overview, OwnOffer, QueryView, ReceivedQuery, Revealed};
 
-/// `GET` lists, and `POST` asks. Below it are `offer` and the queries by their UUIDs.
+/// `GET` returns the overview and `POST` sends a query. The subpaths are `offer` and query UUIDs.
 pub(crate) const ROUTE: &str = "/v1/matches";
 
 /// The parameters of `POST /v1/matches` and `GET /v1/matches/{id}`.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Wait {
-    /// Wait this long for hubs that have not answered.
     pub(crate) wait_s: u64,
 }
 
@@ -31,13 +30,12 @@ pub(crate) struct Wait {
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ListQuery {
-    /// Entries of each list.
     pub(crate) limit: Option<usize>,
 }
 
-/// More than a full query of the longest values.
+/// Large enough for a full query of maximum-length values.
 const FORM_BYTES_MAX: usize = 32 << 20;
-/// Entries of each list, unless the request says otherwise.
+/// Default number of entries in each list.
 const LIMIT: usize = 20;
 
 type Service = State<Arc<Matching>>;

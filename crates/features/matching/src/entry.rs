@@ -1,23 +1,22 @@
-//! What one line of a list asks for. People paste rows of spreadsheets, and a row that was asked as one text would read as "no match".
+//! Extracts query values from an input line. Users paste spreadsheet rows, which would never match if queried as one string.
 
 use cresset_interop::observable::{KeyRange, Observable, Sought, in_text, readings};
 
-/// What stands between the cells of a row.
 const SEPARATORS: [char; 3] = [',', ';', '\t'];
 
-/// Why a line names no exact values.
+/// Why a line cannot be queried as exact values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Inexact {
     Network,
     Wildcard,
 }
 
-/// What a text is without a type, which an asker does not state.
+/// Infers the type of a value, because queries do not specify types.
 pub(crate) fn untyped(text: &str) -> Observable {
     readings(text).next().unwrap_or_else(|| Observable::read(text))
 }
 
-/// The indicators of a line, and what else it could mean. In doubt both are asked: a value too many costs only quota.
+/// Returns every plausible reading of a line. Ambiguous input is queried both ways, since an extra value only costs quota.
 pub(crate) fn values_of(line: &str) -> Result<Vec<Observable>, Inexact> {
     let line = line.split_once(" # ").map_or(line, |(before, _)| before);
     let cells = cells(line);
@@ -37,9 +36,9 @@ pub(crate) fn values_of(line: &str) -> Result<Vec<Observable>, Inexact> {
     if indicators.iter().any(|found| matches!(found, Observable::Network(_))) {
         return Err(Inexact::Network);
     }
-    // Beside an indicator, the other cells are its type, date or comment.
+    // If one cell is an indicator, assume that the text cells are its type, date or comment.
     let is_row = cells.len() > 1 && !indicators.is_empty();
-    // A URL or a text may have separators of its own.
+    // The whole line may be one URL or text that contains separators.
     let whole = (cells.len() > 1).then(|| untyped(line)).filter(|it| !is_row || matches!(it, Observable::Url(_)));
     Ok(indicators.into_iter().chain(whole).chain(texts.into_iter().filter(|_| !is_row)).collect())
 }
@@ -63,7 +62,7 @@ fn is_address_range(text: &str) -> bool {
     text.split_once('-').is_some_and(|(first, last)| is_address(first) && is_address(last))
 }
 
-/// A comment in a row may have an asterisk.
+/// Stricter for rows with several cells, because a comment cell may contain an asterisk.
 fn is_wildcard(text: &str, is_alone: bool) -> bool {
     let is_pattern = is_alone || text.contains('.') && !text.contains(' ');
     is_pattern && text.contains('*') || Sought::read(text).keys().iter().any(|it| matches!(it, KeyRange::Prefix(_)))

@@ -1,8 +1,8 @@
-//! Private matching: which hubs hold a value, without showing it (`protocol-spec/19-matching.md`).
+//! Private matching finds out which hubs have a value without revealing it (`protocol-spec/19-matching.md`).
 //!
-//! Offers, queries and answers are objects, so policy decides who gets them and the log proves them. As a holder, [`Matching`] keeps an
-//! offer up to date and answers within quotas. As an asker, it blinds values and works out the results. Asked values and reasons stay
-//! in this hub's encrypted storage: no error and no log line has them.
+//! Offers, queries and answers are objects, so they are subject to policy and recorded in the log. As a holder, [`Matching`] keeps
+//! an offer up to date and answers queries within quotas. As an asker, it blinds values and computes the results. Queried values
+//! and reasons stay in this hub's encrypted storage, and never appear in errors or log lines.
 //!
 //! The crate is internal to Cresset's programs: its API may change in any release.
 

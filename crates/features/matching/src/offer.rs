@@ -1,4 +1,4 @@
-//! Makes this hub's offer, and replaces it when it is due.
+//! Builds this hub's offer (the keyed hashes of its matchable values) and replaces it when needed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,9 +20,9 @@ use crate::views::OwnOffer;
 
 /// How often the objects are compared with the offer.
 const SURVEY_EVERY_S: u64 = 300;
-/// The least age at which a large offer is replaced because a value may have left it. With a survey and the work, that is within an hour.
+/// Minimum age before a large offer is replaced to drop a value. With the next scan and the rebuild, that takes under an hour.
 const CHANGE_PAUSE_S: u64 = 1_800;
-/// How long a key answers without a look at its offer. The three periods together are less than an hour.
+/// How long queries are answered without revalidating the offer. The three intervals add up to less than an hour.
 const UNTENDED_S_MAX: u64 = 900;
 
 impl Matching {
@@ -40,8 +40,8 @@ impl Matching {
         .await
     }
 
-    /// Makes a new offer if one is due or wanted, and returns the one in force. If that fails, the old key is destroyed all the same:
-    /// its offer may have a value that must no longer match.
+    /// Rebuilds the offer if it is due or `is_wanted` is set, and returns the current offer. On failure the old key is still
+    /// destroyed, because its offer may contain a value that must no longer match.
     pub(crate) fn tend_offer(&self, is_wanted: bool) -> Result<Option<Offered>, ServiceError> {
         let mut candidates = self.offering.lock();
         let offered = self.config.as_ref().map(|config| self.replace_if_due(config, &mut candidates, is_wanted));
@@ -54,25 +54,24 @@ impl Matching {
         offered.transpose()
     }
 
-    /// The offer in force with its key.
     pub(crate) fn current_offer(&self) -> Result<Option<(Offered, Key)>, ServiceError> {
         let is_live = |offered: &Offered| offered.is_sent && self.now() < offered.at.saturating_add(LIFETIME_S);
         let Some(offered) = self.records.get::<Offered>("")?.filter(is_live) else { return Ok(None) };
         Ok(self.secrets.seed(offered.key)?.map(|seed| (offered, Key::of_seed(&seed))))
     }
 
-    /// Whether an offer was made or looked at lately. After downtime it may have values that were withdrawn long ago.
+    /// Whether the offer was built or revalidated recently. After downtime it may contain values that were withdrawn long ago.
     pub(crate) fn is_tended(&self, offered: &Offered) -> bool {
         self.now().saturating_sub(self.tended.load(Ordering::Relaxed).max(offered.at)) <= UNTENDED_S_MAX
     }
 
-    /// The hubs that would get an offer now. Policy decides on the marking alone, so the smallest one tells.
+    /// The hubs that would receive an offer now. Policy depends only on the marking, so planning an empty offer is enough.
     pub(crate) fn offer_recipients(&self) -> Result<BTreeSet<HubId>, ServiceError> {
         let empty = Body::Offer { per_day: 0, needs_approval: false, tags: vec![0; TAGS_MIN] };
         self.plan(new_id(), empty, self.others()?)?.recipients()
     }
 
-    /// What an operator should correct although the offer is out.
+    /// Returns a problem that needs an operator's attention although the offer was sent.
     pub(crate) fn offer_problem(&self, offered: &Offered) -> Option<Problem> {
         if offered.is_cut {
             return Some(Problem::hinted(
@@ -82,10 +81,7 @@ impl Matching {
         }
         let snapshot = self.hub.membership();
         let unknown = self.config.as_ref()?.unknown_hub(snapshot.roster.hubs())?;
-        Some(Problem::hinted(
-            format!("`per_day_for` names `{unknown}`, which is no hub"),
-            "`cresset peers` lists the hubs",
-        ))
+        Some(Problem::hinted(format!("unknown hub `{unknown}` in `per_day_for`"), "`cresset peers` lists the hubs"))
     }
 
     pub(crate) fn own_offer(&self, offered: &Offered) -> OwnOffer {
@@ -133,12 +129,12 @@ impl Matching {
         let has_changed =
             self.basis(&sources, offered.newest) != offered.basis || self.messages().current(&id)?.is_none();
         let has_grown = sources.first().is_some_and(|source| source.handle.stored.0 > offered.newest);
-        // Every recipient stores each offer for two days. New values alone cost it no more than one of the largest offers a day.
+        // Recipients store each offer for two days, so limit rebuilds for new values to the equivalent of one full offer a day.
         let pause = DAY_S * offered.size as u64 / TAGS_MAX as u64;
         Ok((has_changed && age >= pause.min(CHANGE_PAUSE_S)) || (has_grown && age >= pause))
     }
 
-    /// The old key goes on answering while the tags are computed.
+    /// Builds and sends a new offer. Queries are answered with the old key while the tags are computed.
     fn replace(
         &self,
         config: &MatchingConfig,
@@ -161,7 +157,7 @@ impl Matching {
         let outgoing = self.plan(id, Body::Offer { per_day, needs_approval, tags }, recipients)?;
         let at = self.now();
         let recipients = texts(&outgoing.recipients()?);
-        // First, so that no crash leaves the old key without a record.
+        // Destroy the old key first, so that a crash cannot orphan it.
         let old = self.records.get::<Offered>("")?;
         self.secrets.destroy(old.map(|old| old.key).as_slice())?;
         let key = self.secrets.put(seed.as_slice(), at.saturating_add(LIFETIME_S))?;
@@ -184,14 +180,14 @@ impl Matching {
         self.release(outgoing)?;
         offered.is_sent = true;
         self.records.put(&offered)?;
-        tracing::info!(offer = offered.id, size, "a new offer for private matching is out");
-        // Queries may have waited for it.
+        tracing::info!(offer = offered.id, size, "sent a new offer for private matching");
+        // Queries may be waiting for this offer.
         self.message_health.wake();
         Ok(offered)
     }
 }
 
-/// Sorted among random tags, which nobody can tell from them.
+/// Pads the tags to a power of two with indistinguishable random tags, and sorts them.
 fn padded(mut tags: Vec<u64>) -> Result<Vec<u64>, ServiceError> {
     let size = tags.len().next_power_of_two().max(TAGS_MIN);
     while tags.len() < size {

@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 /// `contextString` (section 3.1).
 const CONTEXT: &[u8] = b"OPRFV1-\x00-ristretto255-SHA512";
 
-/// What the function gives for an input.
+/// The OPRF output.
 pub type Output = [u8; 64];
 
 /// An input: at most 65,535 bytes.
@@ -20,19 +20,19 @@ pub struct Input<'a> {
     length: [u8; 2],
 }
 
-/// The holder's secret.
+/// The secret key of the answering hub.
 pub struct Key(Zeroizing<Scalar>);
 
-/// The asker's secret for one input.
+/// The querying hub's secret blinding factor for one input.
 pub struct Blind(Zeroizing<Scalar>);
 
 impl<'a> Input<'a> {
-    /// `None` if it is too long.
+    /// Returns `None` if the input is too long.
     pub fn new(bytes: &'a [u8]) -> Option<Self> {
         Some(Self { bytes, length: u16::try_from(bytes.len()).ok()?.to_be_bytes() })
     }
 
-    /// `HashToGroup`. Nobody can find an input that gives the identity.
+    /// `HashToGroup`. Finding an input that maps to the identity is infeasible.
     fn point(self) -> RistrettoPoint {
         RistrettoPoint::from_uniform_bytes(&expand(&[self.bytes], b"HashToGroup-"))
     }
@@ -50,7 +50,6 @@ impl Key {
         Self(derive(seed, info))
     }
 
-    /// The key of an offer.
     pub(crate) fn of_seed(seed: &[u8; 32]) -> Self {
         Self::derive(seed, Input { bytes: &[], length: [0; 2] })
     }
@@ -73,7 +72,7 @@ impl Blind {
         scalar.filter(|scalar| *scalar != Scalar::ZERO).map(|scalar| Self(Zeroizing::new(scalar)))
     }
 
-    /// The blind for one position of a query, so that one random seed is all that has to be kept.
+    /// Derives the blind for one position of a query, so that only one random seed has to be stored.
     pub(crate) fn of_seed(seed: &[u8; 32], position: usize) -> Self {
         Self(derive(seed, Input { bytes: &(position as u64).to_be_bytes(), length: [0, 8] }))
     }
@@ -105,7 +104,7 @@ fn derive(seed: &[u8; 32], info: Input<'_>) -> Zeroizing<Scalar> {
         Scalar::from_bytes_mod_order_wide(&wide)
     };
     let scalar = (0..=u8::MAX).map(candidate).find(|scalar| *scalar != Scalar::ZERO);
-    Zeroizing::new(scalar.expect("nobody can find one hash that is zero, let alone 256"))
+    Zeroizing::new(scalar.expect("256 consecutive zero hashes are infeasible"))
 }
 
 /// `expand_message_xmd` of RFC 9380 for 64 bytes, which is one block. The tag is `purpose` followed by the context.

@@ -1,4 +1,4 @@
-//! Offers, own queries, other hubs' queries and revealed values, on one page.
+//! An overview of offers, sent and received queries, and revealed values.
 
 use std::cmp::Reverse;
 
@@ -35,7 +35,7 @@ impl Matching {
         })
     }
 
-    /// The queries that wait for a person's approval, each with the time at which it ends.
+    /// Returns the queries that await manual approval, each with its expiry time.
     pub fn waiting(&self) -> Result<Vec<(ReceivedQuery, u64)>, ServiceError> {
         let received: Vec<Received> = if self.needs_approval() { self.records.all("")? } else { Vec::new() };
         let waiting = received.iter().filter(|query| query.awaits_approval(self.now()));

@@ -1,4 +1,4 @@
-//! What the service remembers, in encrypted rows. Hubs and objects are named by the text of their ids, and secrets by their numbers.
+//! The service's persistent records, stored encrypted. They refer to hubs and objects by id, and to secrets by number.
 
 use std::collections::BTreeSet;
 
@@ -14,30 +14,29 @@ pub(crate) const DAY_S: u64 = 86_400;
 /// How long results, and the list of other hubs' queries, are kept.
 pub(crate) const KEPT_S: u64 = 30 * DAY_S;
 
-/// A name with its new value; without one it is removed.
+/// A row's name and its new value. `None` deletes the row.
 pub(crate) type Change = (String, Option<Vec<u8>>);
 
-/// A kind of row.
 pub(crate) trait Record: Serialize + DeserializeOwned {
-    /// Begins the names of all rows of the kind.
+    /// The name prefix of all rows of this type.
     const PREFIX: &'static str;
 
-    /// Tells it from the others.
+    /// The row's unique name within its type.
     fn name(&self) -> String;
 }
 
-/// This hub's offer. There is one at most, under the empty name.
+/// This hub's current offer, stored under the empty name.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Offered {
     pub(crate) id: String,
     pub(crate) at: u64,
     pub(crate) key: u64,
-    /// It is written before the offer goes out, so that no offer is without its key.
+    /// `false` at first: the record is stored before the offer is sent, so that every sent offer has a key.
     pub(crate) is_sent: bool,
     pub(crate) recipients: BTreeSet<String>,
     pub(crate) per_day: u64,
     pub(crate) needs_approval: bool,
-    /// When the newest of its objects was stored, and a digest of all of them.
+    /// When the newest source object was stored. `basis` is a digest of all source objects.
     pub(crate) newest: u64,
     pub(crate) basis: [u8; 32],
     pub(crate) size: usize,
@@ -46,46 +45,44 @@ pub(crate) struct Offered {
     pub(crate) is_cut: bool,
 }
 
-/// An own query.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Asked {
     pub(crate) id: String,
     pub(crate) at: u64,
     pub(crate) by: String,
     pub(crate) size: usize,
-    /// The secret with its [`Question`].
+    /// The number of the secret that contains the [`Question`].
     pub(crate) question: u64,
     pub(crate) blinds: u64,
     pub(crate) holders: Vec<(String, Outcome)>,
     pub(crate) reveals: Vec<Reveal>,
 }
 
-/// What must not leave the asker.
+/// The part of a query that never leaves the querying hub.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Question {
     pub(crate) reason: String,
     pub(crate) values: Vec<Value>,
 }
 
-/// What one hub has made of an own query.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Outcome {
-    /// Own policy kept the query from it, for this reason.
+    /// Local policy withheld the query from the hub, for this reason.
     NotAsked(String),
     Waiting,
-    /// Its answer names an offer that is not here.
+    /// The answer refers to an offer that this hub does not have.
     OfferMissing,
-    /// With the positions of the values that it has, ascending.
+    /// `matches` contains the positions of the matching values, in ascending order.
     Answered {
         offer_at: u64,
         matches: Vec<usize>,
     },
-    /// With the name of the cause.
+    /// Contains the name of the cause.
     Refused(String),
     Invalid,
 }
 
-/// A value, by its position, that one hub was shown.
+/// A value that was revealed to one hub. `value` is its position in the query.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Reveal {
     pub(crate) value: usize,
@@ -94,36 +91,34 @@ pub(crate) struct Reveal {
     pub(crate) request: Option<String>,
 }
 
-/// Another hub's query.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Received {
     pub(crate) id: String,
     pub(crate) hub: String,
     pub(crate) at: u64,
-    /// When it can no longer be answered.
+    /// When the query expires.
     pub(crate) until: u64,
     pub(crate) size: usize,
-    /// The UUID of the one reply. It is chosen beforehand, so that after a crash the store says whether that went out.
+    /// The reply's UUID. It is chosen in advance, so that after a crash the store shows whether the reply was sent.
     pub(crate) reply: [u8; 16],
     pub(crate) decision: Decision,
     pub(crate) by: Option<String>,
     pub(crate) is_closed: bool,
-    /// Why policy lets no reply go.
+    /// The reason why policy withheld the reply.
     pub(crate) withheld: Option<String>,
 }
 
-/// How far another hub's query is.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Decision {
     Open,
     Approved,
-    /// It is counted in a [`Usage`], and may be answered.
+    /// The query is counted in a [`Usage`] and may be answered.
     Charged,
-    /// With the name of the cause.
+    /// Contains the name of the cause.
     Refused(String),
 }
 
-/// What one hub has cost this one on a day.
+/// One hub's quota usage on one day.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Usage {
     /// Days since 1970.
@@ -134,7 +129,7 @@ pub(crate) struct Usage {
 }
 
 impl Outcome {
-    /// Whether a message can still change it.
+    /// Whether a later message can still change the outcome.
     pub(crate) const fn is_open(&self) -> bool {
         matches!(self, Self::Waiting | Self::OfferMissing)
     }
@@ -178,7 +173,7 @@ impl Record for Usage {
     }
 }
 
-/// The rows. Every write is durable when it returns.
+/// The record store. Writes are durable when they return.
 pub(crate) struct Records(KeyValues);
 
 impl Records {
@@ -190,7 +185,7 @@ impl Records {
         self.0.get(&format!("{}{name}", R::PREFIX))?.as_deref().map(decode).transpose()
     }
 
-    /// Those whose names begin in a way.
+    /// Returns the records whose names start with `beginning`.
     pub(crate) fn all<R: Record>(&self, beginning: &str) -> Result<Vec<R>, ServiceError> {
         let rows = self.0.range(&format!("{}{beginning}", R::PREFIX), "", usize::MAX)?;
         rows.iter().map(|(_, row)| decode(row)).collect()
@@ -200,7 +195,7 @@ impl Records {
         self.apply(vec![written(record)?])
     }
 
-    /// All or none.
+    /// Applies the changes atomically.
     pub(crate) fn apply(&self, changes: Vec<Change>) -> Result<(), ServiceError> {
         if changes.is_empty() { Ok(()) } else { Ok(self.0.apply(changes)?) }
     }
@@ -215,7 +210,7 @@ pub(crate) fn removed<R: Record>(record: &R) -> Change {
     (format!("{}{}", R::PREFIX, record.name()), None)
 }
 
-/// The parser's own message could quote a value.
+/// Discards the parser's error message, which could quote a queried value.
 pub(crate) fn decode<T: DeserializeOwned>(row: &[u8]) -> Result<T, ServiceError> {
-    serde_json::from_slice(row).map_err(|_| ServiceError::integrity("a record of private matching cannot be read"))
+    serde_json::from_slice(row).map_err(|_| ServiceError::integrity("cannot read a private matching record"))
 }

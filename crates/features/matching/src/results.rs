@@ -1,4 +1,4 @@
-//! The results of an own query, for people. Only a valid answer ever reads as "no match".
+//! Presents the results of a sent query. "No match" is only ever reported for a valid answer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,6 @@ use crate::service::{Matching, is_of_kind};
 use crate::values::Value;
 use crate::views::{HolderState, HolderView, OfferTerms, QueryView, Revealed, ValueView, Verdict};
 
-/// Longest wait for answers in one call.
 const WAIT_S_MAX: u64 = 300;
 
 impl Memo for OfferTerms {
@@ -25,7 +24,7 @@ impl Memo for OfferTerms {
 }
 
 impl Matching {
-    /// An own query, as soon as no hub is waited for, and at the latest after some seconds.
+    /// Returns a sent query's results once all hubs have replied, or after `wait_s` seconds.
     pub async fn show(self: &Arc<Self>, id: ObjectUuid, wait_s: u64) -> Result<QueryView, ServiceError> {
         let deadline = Instant::now() + Duration::from_secs(wait_s.min(WAIT_S_MAX));
         let mut changes = self.results.subscribe();
@@ -46,7 +45,7 @@ impl Matching {
         self.records.get(&id.hyphenated())?.ok_or_else(no_query)
     }
 
-    /// The newest offer of each of these hubs that has one. Each is opened once, and then remembered with the object.
+    /// Returns the newest offer of each hub that has one. The result is cached, so each offer is opened only once.
     pub(crate) fn offers_of(&self, hubs: Vec<HubId>) -> Result<BTreeMap<String, OfferTerms>, ServiceError> {
         let reader = self.messages();
         let mut offers = BTreeMap::new();
@@ -115,7 +114,7 @@ impl Matching {
 }
 
 pub(crate) fn no_query() -> ServiceError {
-    ServiceError::not_found_text("this hub has asked no such query")
+    ServiceError::not_found_text("this hub has sent no such query")
         .hint("`cresset match list` shows its queries; results are destroyed after 30 days")
 }
 
@@ -145,15 +144,15 @@ fn state(outcome: &Outcome, is_awaited: bool, offer: Option<&OfferTerms>) -> (Ho
     let (state, detail) = match outcome {
         Outcome::Answered { matches, .. } if matches.is_empty() => return (HolderState::NoMatch, None),
         Outcome::Answered { .. } => return (HolderState::Match, None),
-        Outcome::NotAsked(reason) => return (HolderState::Unknown, Some(format!("it was not asked: {reason}"))),
+        Outcome::NotAsked(reason) => return (HolderState::Unknown, Some(format!("not queried: {reason}"))),
         Outcome::Waiting if !is_awaited => (HolderState::Unknown, "it did not answer within two days"),
         Outcome::Waiting => match offer {
-            Some(offer) if offer.needs_approval => (HolderState::Waiting, "a person there approves each query"),
+            Some(offer) if offer.needs_approval => (HolderState::Waiting, "it requires manual approval of each query"),
             Some(_) => (HolderState::Waiting, "it has not answered yet"),
-            None => (HolderState::Waiting, "it has not answered yet, and no offer of it is here"),
+            None => (HolderState::Waiting, "it has not answered yet, and no offer from it has arrived"),
         },
-        Outcome::OfferMissing if is_awaited => (HolderState::Waiting, "it has answered, but its offer is not here"),
-        Outcome::OfferMissing => (HolderState::Unknown, "it answered for an offer that is not here"),
+        Outcome::OfferMissing if is_awaited => (HolderState::Waiting, "it has answered, but its offer has not arrived"),
+        Outcome::OfferMissing => (HolderState::Unknown, "its answer refers to an offer that this hub does not have"),
         Outcome::Invalid => (HolderState::Unknown, "its answer is invalid"),
         Outcome::Refused(cause) => (HolderState::Refused, refusal(Cause::from_name(cause))),
     };
@@ -163,10 +162,10 @@ fn state(outcome: &Outcome, is_awaited: bool, offer: Option<&OfferTerms>) -> (Ho
 const fn refusal(cause: Cause) -> &'static str {
     match cause {
         Cause::Quota => "the query exceeds what is left of its quota for today (UTC)",
-        Cause::Declined => "a person there declined",
+        Cause::Declined => "its operator declined",
         Cause::NoOffer => "it makes no offer to this hub",
         Cause::Invalid => "it found an invalid element in the query",
-        _ => "for a cause that this version does not know",
+        _ => "the reason is unknown to this version",
     }
 }
 

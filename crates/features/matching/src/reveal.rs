@@ -1,4 +1,4 @@
-//! Shows a matched value to one hub, and shows that hub what it has about the value.
+//! Reveals a matched value to one hub, and lists that hub's own objects that contain the value.
 
 use std::sync::Arc;
 
@@ -18,14 +18,13 @@ use crate::results::{matches_of, no_query};
 use crate::service::{Matching, new_id};
 use crate::views::{Holding, OwnObject, RevealForm, Revealed};
 
-/// The purpose of an object that reveals a value.
 const REVEAL_PURPOSE: &str = "match-reveal";
 const DEFAULT_TEXT: &str = "What do you know about this value?";
-/// Own objects that are listed for a revealed value.
+/// Maximum number of local objects listed for a revealed value.
 const OBJECTS_MAX: usize = 20;
 
 impl Matching {
-    /// Publishes a value to one hub that has it, as TLP:AMBER+STRICT, with a request about it. Repeating it sends only the request again.
+    /// Publishes a matched value to one hub as TLP:AMBER+STRICT, with a request for information. A repeat resends only the request.
     pub async fn reveal(
         self: &Arc<Self>,
         by: &Author,
@@ -43,7 +42,7 @@ impl Matching {
         let sent = self.alerts.send_message(by, MessageForm { kind, about, text, ..MessageForm::default() }).await;
         let request = sent.map_err(|error| {
             ServiceError::from(error)
-                .hint("the hub has the value, but not your question; correct that and reveal it again")
+                .hint("the value was sent, but your question was not; fix the error and reveal the value again")
         })?;
         self.blocking(move |matching| {
             let _asking = matching.asking.lock();
@@ -68,10 +67,10 @@ impl Matching {
         let has = |position: &usize| {
             asked.holders.iter().any(|(id, outcome)| *id == holder && matches_of(outcome).contains(position))
         };
-        // A slip of the finger must not show a value to a hub that has never seen it.
+        // A typo must not reveal a value to a hub that does not already have it.
         let position = question.values.iter().position(|value| value.key == key).filter(has).ok_or_else(|| {
             ServiceError::usage("this query did not find that value at that hub")
-                .hint("`cresset match show` lists the matches; `cresset publish --to` shares anything else")
+                .hint("`cresset match show` lists the matches; use `cresset publish --to` to share other values")
         })?;
         let reader = self.reader(by.principal());
         let revealed = |object: String| Revealed {
@@ -100,7 +99,7 @@ impl Matching {
     }
 }
 
-/// What the hub `me` has about the value in an object, if another hub has revealed a value with it.
+/// If `about` is an object with which another hub revealed a value, returns the objects of hub `me` that contain the value.
 pub fn holding(
     access: &Access,
     me: HubId,
@@ -126,7 +125,7 @@ pub fn holding(
     Ok(Some(Holding { value, objects, more }))
 }
 
-/// A question is no advice to block, and the holder offered the value as an attacker's.
+/// `to_ids` is false because a question is not advice to block. The attacker tag repeats how the other hub offered the value.
 fn event(id: &ObjectUuid, observable: &Observable, now: u64) -> Vec<u8> {
     let value = match observable {
         Observable::Service(host, port) => format!("{host}|{port}"),

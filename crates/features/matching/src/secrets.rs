@@ -1,4 +1,4 @@
-//! Keys, blinds and asked values. Each is encrypted under a data key of its own, so destroying it also makes backups of it unreadable.
+//! Stores keys, blinds and queried values. Each has its own data key, so destroying it also makes its backups unreadable.
 
 use cresset_crypto::random_secret;
 use cresset_gateway::storage::{DocumentQueue, Storage};
@@ -7,10 +7,9 @@ use cresset_hub::error::ServiceError;
 use cresset_provenance::queues::QueueNumber;
 use zeroize::Zeroizing;
 
-/// What a key or the blinds of a query are derived from.
 pub(crate) type Seed = Zeroizing<[u8; 32]>;
 
-/// Secrets by number. A number is never given again.
+/// Secrets by number. Numbers are never reused.
 pub(crate) struct Secrets(DocumentQueue);
 
 pub(crate) fn new_seed() -> Result<Seed, ServiceError> {
@@ -22,12 +21,12 @@ impl Secrets {
         Self(storage.queue(Dataset::MatchingSecrets))
     }
 
-    /// Stores a secret with the time at which it is destroyed, whether or not a record names it by then.
+    /// Stores a secret that is destroyed at `until`, even if no record refers to it.
     pub(crate) fn put(&self, secret: &[u8], until: u64) -> Result<u64, ServiceError> {
         Ok(self.0.push(until.to_be_bytes().to_vec(), secret.to_vec())?.0)
     }
 
-    /// `None` if it is destroyed.
+    /// Returns `None` if the secret was destroyed.
     pub(crate) fn get(&self, number: u64) -> Result<Option<Zeroizing<Vec<u8>>>, ServiceError> {
         Ok(self.0.document(QueueNumber(number))?.map(Zeroizing::new))
     }
@@ -44,7 +43,7 @@ impl Secrets {
         self.destroy_where(|_, until| until <= now)
     }
 
-    /// Only own entries are looked at: other gateways' have numbers of the same series.
+    /// Considers only this dataset's entries, because other gateways share the number sequence.
     fn destroy_where(&self, is_due: impl Fn(u64, u64) -> bool) -> Result<(), ServiceError> {
         let until = |entry: &[u8]| entry.try_into().map_or(0, u64::from_be_bytes);
         let due = self.0.entries()?.into_iter().filter(|(number, entry)| is_due(number.0, until(entry)));

@@ -12,14 +12,14 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 
 use crate::service::Matching;
 
-/// An object with its plan.
+/// An object that policy has evaluated, ready for release.
 pub(crate) struct Outgoing {
     planned: Planned,
     order: PublishOrder,
 }
 
 impl Matching {
-    /// Plans a message. It has no text for the detectors to read, and they could find a word in its random digits.
+    /// Plans a message without running the content detectors. It has no text, and its random digits could cause false positives.
     pub(crate) fn plan(&self, id: ObjectUuid, body: Body, to: BTreeSet<HubId>) -> Result<Outgoing, ServiceError> {
         let document = MatchMessage::new(id, self.hub.now(), body).to_json();
         let parsed = MatchFormat.parse_one(&document).map_err(ServiceError::internal)?;
@@ -29,7 +29,7 @@ impl Matching {
         Ok(Outgoing { planned: planned.ok_or_else(|| ServiceError::internal("a message has no plan"))?, order })
     }
 
-    /// Plans a document with content, which is examined like any other.
+    /// Plans an ordinary document, including the usual content checks.
     pub(crate) fn plan_document(&self, media_type: &str, document: &[u8], to: HubId) -> Result<Outgoing, ServiceError> {
         let order = order(media_type, [to].into());
         Ok(Outgoing { planned: self.publisher.plan_above(document, None, &order)?, order })
@@ -39,19 +39,21 @@ impl Matching {
         self.publisher.release_now(planned, &order)
     }
 
-    /// Fails during an emergency stop, and whenever else nothing can be published.
+    /// Fails if the hub cannot publish, for example during an emergency stop.
     pub(crate) fn check_ready(&self) -> Result<(), ServiceError> {
-        let not_yet = |reason: String| ServiceError::not_yet(format!("this hub sends nothing at the moment: {reason}"));
+        let not_yet = |reason: String| ServiceError::not_yet(format!("this hub cannot send at the moment: {reason}"));
         self.publisher.check_ready().map_err(not_yet)
     }
 }
 
 impl Outgoing {
-    /// Why a hub does not get all of it.
+    /// Returns the reason if policy withholds any part of the object from `hub`.
     pub(crate) fn withheld_from(&self, hub: &HubId) -> Option<String> {
         let plan = &self.planned.plan;
         if plan.audit.needs_second_person() {
-            return Some("a rule demands a second person, and private matching has none".to_owned());
+            return Some(
+                "a rule requires approval by a second person, which private matching does not support".to_owned(),
+            );
         }
         let Some(of_hub) = plan.hubs.iter().find(|planned| planned.hub == *hub) else {
             return Some("it is not in the roster".to_owned());
@@ -61,7 +63,7 @@ impl Outgoing {
         (of_hub.view.is_none() || !of_hub.held.is_empty()).then_some(reason)
     }
 
-    /// The hubs that get it; an error with policy's reason if there is none.
+    /// Returns the hubs that may receive the object, or an error with the policy reason if there are none.
     pub(crate) fn recipients(&self) -> Result<BTreeSet<HubId>, ServiceError> {
         let addressed = &self.order.addressing.to;
         let recipients = BTreeSet::from_iter(addressed.iter().copied().filter(|hub| self.withheld_from(hub).is_none()));
@@ -69,10 +71,10 @@ impl Outgoing {
             return Ok(recipients);
         }
         Err(match addressed.first().and_then(|hub| self.withheld_from(hub)) {
-            Some(reason) => ServiceError::usage(format!("policy lets no hub have it: {reason}"))
+            Some(reason) => ServiceError::usage(format!("policy denies release to every hub: {reason}"))
                 .hint("`cresset policy show` lists the rules in force"),
             None => ServiceError::usage("no other active hub has the roster role `matching`")
-                .hint("the officers give the role with `cresset-pki roster next --roles HUB=matching`"),
+                .hint("the officers assign the role with `cresset-pki roster next --roles HUB=matching`"),
         })
     }
 }

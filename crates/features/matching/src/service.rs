@@ -1,4 +1,4 @@
-//! The service, and what all its parts ask of the hub.
+//! The matching service and its shared helpers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,15 +26,15 @@ use crate::secrets::Secrets;
 
 /// The roster role of the hubs that take part.
 pub const ROLE: &str = "matching";
-/// The section of the configuration, which is also the kind of its connectors.
+/// The name of the configuration section, also used as the connector kind.
 const SECTION: &str = "matching";
-/// How often the offer is looked at, and the longest pause after it could not be made.
+/// How often the offer is checked, and the maximum retry delay after building it failed.
 const OFFER_EVERY_S: u64 = 5;
 const OFFER_RETRY_S: u64 = 60;
-/// How often messages that had to wait are tried again. New ones are handled when they arrive.
+/// How often postponed messages are retried. New messages are processed on arrival.
 const MESSAGES_EVERY_S: u64 = 2;
 
-/// Asks other hubs, and answers them. Methods that are not `async` block.
+/// Sends queries to other hubs and answers theirs. Methods that are not `async` block.
 pub struct Matching {
     pub(crate) hub: HubInfo,
     pub(crate) access: Arc<Access>,
@@ -45,35 +45,35 @@ pub struct Matching {
     pub(crate) config: Option<MatchingConfig>,
     pub(crate) records: Records,
     pub(crate) secrets: Secrets,
-    /// The id of the account that each `account` setting has chosen.
+    /// Maps each `account` setting to the account id that it first resolved to.
     pub(crate) pins: KeyValues,
     /// Held while the offer is checked or made.
     pub(crate) offering: Mutex<Candidates>,
-    /// When this process last found the offer fit to stay.
+    /// When this process last validated the offer.
     pub(crate) tended: AtomicU64,
     /// Held from reading a quota to sending the reply.
     pub(crate) answering: Mutex<()>,
-    /// Held while the record of an own query changes.
+    /// Held while the record of a sent query is modified.
     pub(crate) asking: Mutex<()>,
-    /// Is notified when such a record has changed.
+    /// Notified when the record of a sent query changes.
     pub(crate) results: watch::Sender<()>,
     pub(crate) offer_health: Handle,
     pub(crate) message_health: Handle,
     pub(crate) stop: CancellationToken,
-    /// A reader stops scanning when this is gone.
+    /// Readers stop scanning when this is dropped.
     pub(crate) alive: Arc<()>,
 }
 
-/// The own objects that may be matchable, so that not all have to be looked through each time.
+/// Caches the ids of this hub's potentially matchable objects, to avoid a full scan each time.
 #[derive(Default)]
 pub(crate) struct Candidates {
     pub(crate) ids: BTreeSet<ObjectUuid>,
-    /// When they were last brought up to date.
+    /// The time of the last scan.
     pub(crate) scanned: Option<u64>,
 }
 
 impl Matching {
-    /// For a running hub, with its `[matching]` section if it has one.
+    /// Creates the service. `config` is the hub's `[matching]` section, if any.
     pub fn new(context: &GatewayContext, alerts: Arc<Alerts>, config: Option<MatchingConfig>) -> Self {
         let hub = &context.hub;
         let storage = &context.storage;
@@ -100,7 +100,7 @@ impl Matching {
         }
     }
 
-    /// Runs work that blocks.
+    /// Runs `work` on the blocking thread pool.
     pub async fn blocking<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, ServiceError> + Send + 'static,
@@ -110,17 +110,16 @@ impl Matching {
         tokio::task::spawn_blocking(move || work(&matching)).await.map_err(stopped)?
     }
 
-    /// A reader of all content, as somebody.
+    /// Returns a reader with the access rights of `principal`.
     pub fn reader(&self, principal: Principal) -> Reader<'_> {
         self.access.reader(principal, Output::INTERACTIVE, Arc::downgrade(&self.alive))
     }
 
-    /// The reader of offers, queries and replies.
     pub(crate) fn messages(&self) -> Reader<'_> {
         self.reader(Author::operator().principal()).of_format(MATCH_MEDIA_TYPE)
     }
 
-    /// `None` if it is expired, withdrawn or unreadable.
+    /// Returns `None` if the message is expired, withdrawn or unreadable.
     pub(crate) fn open(&self, handle: &ObjectHandle) -> Result<Option<MatchMessage>, ServiceError> {
         Ok(self.messages().open(handle)?.and_then(|opened| MatchMessage::from_view(opened.view()).ok()))
     }
@@ -133,7 +132,7 @@ impl Matching {
         self.config.as_ref().is_some_and(|config| config.answer == Consent::Ask)
     }
 
-    /// Whether a hub is active and has the role.
+    /// Whether a hub is active and has the `matching` role.
     pub(crate) fn takes_part(&self, id: &HubId) -> bool {
         let snapshot = self.hub.membership();
         snapshot.may_receive(id) && snapshot.roster.hub(id).is_some_and(|hub| hub.roles.contains(ROLE))
@@ -145,17 +144,17 @@ impl Matching {
         let snapshot = self.hub.membership();
         if !self.takes_part(&me) {
             return Err(ServiceError::usage("this hub is not an active member with the roster role `matching`")
-                .hint("the officers give the role with `cresset-pki roster next --roles HUB=matching`"));
+                .hint("the officers assign the role with `cresset-pki roster next --roles HUB=matching`"));
         }
         Ok(snapshot.roster.hubs().iter().map(|hub| hub.id).filter(|id| *id != me && self.takes_part(id)).collect())
     }
 
-    /// The hub that a person has named.
+    /// Looks up a hub by country, domain or id.
     pub(crate) fn find_hub(&self, name: &str) -> Result<HubId, ServiceError> {
         self.hub.membership().roster.find(name.trim()).map(|hub| hub.id).map_err(ServiceError::usage)
     }
 
-    /// The name of a hub by the text of its id. One that has left the roster keeps that text.
+    /// Returns the name for a hexadecimal hub id. Falls back to the id if the hub has left the roster.
     pub(crate) fn name_of(&self, id: &str) -> HubName {
         let snapshot = self.hub.membership();
         match HubId::from_hex(id).ok().and_then(|id| snapshot.roster.hub(&id)) {
@@ -169,7 +168,7 @@ pub(crate) fn new_id() -> ObjectUuid {
     ObjectUuid(Uuid::new_v4().into_bytes())
 }
 
-/// Whether a message is of a kind, by its record: an offer can have megabytes.
+/// Checks a message's kind from its metadata, to avoid opening an offer of several megabytes.
 pub(crate) fn is_of_kind(handle: &ObjectHandle, kind: &str) -> bool {
     handle.has_purpose(&format!("match-{kind}"))
 }

@@ -1,4 +1,4 @@
-//! Which objects an offer is made from, and which of their values it may hold (`protocol-spec/19-matching.md`, 19.3).
+//! Selects the objects and values that an offer is built from (`protocol-spec/19-matching.md`, 19.3).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashSet};
@@ -22,17 +22,16 @@ use crate::records::DAY_S;
 use crate::service::{Candidates, Matching};
 use crate::values::{offered_key, tag};
 
-/// How far a scan goes back before the last one: an object has its time before it is stored.
+/// Overlap between scans, because an object is timestamped before it is committed.
 const SCAN_OVERLAP_S: u64 = 3_600;
 
 /// A matchable object that the offer's account sees.
 pub(crate) struct Source {
     pub(crate) handle: ObjectHandle,
-    /// Changes with the version, with what policy shows of it, and when an embargo ends.
+    /// Changes with the object's version, with its access grant, and when an embargo ends.
     digest: [u8; 32],
 }
 
-/// The tags of the values that may be offered.
 #[derive(Default)]
 pub(crate) struct Tagged {
     pub(crate) tags: Vec<u64>,
@@ -41,7 +40,7 @@ pub(crate) struct Tagged {
 }
 
 impl Matching {
-    /// The reader whose view is offered.
+    /// Returns the reader that determines which objects are offered.
     pub(crate) fn offer_reader(&self, setting: Option<&str>) -> Result<Reader<'_>, ServiceError> {
         let output = Output::outside(Surface::Misp, Marks::None);
         let reader = |principal| self.access.reader(principal, output, Arc::downgrade(&self.alive));
@@ -72,7 +71,7 @@ impl Matching {
         let is_matchable = |handle: &ObjectHandle| {
             handle.origin == me && handle.has_purpose(MATCHABLE_PURPOSE) && !handle.is_reference()
         };
-        // All are looked through once a day, in case the clock went back or a publish took very long.
+        // Do a full scan once a day, in case the clock went back or a publish was very slow.
         let today = known.scanned.filter(|scanned| scanned / DAY_S == now / DAY_S);
         let since = today.map_or(0, |scanned| scanned.min(now).saturating_sub(SCAN_OVERLAP_S));
         for handle in reader.scan(&Query { origins: vec![me], stored: since..=u64::MAX, ..Query::default() }) {
@@ -85,7 +84,7 @@ impl Matching {
                 known.ids.remove(&id);
                 continue;
             };
-            // The values of a notification are those of victims, whatever their markings say.
+            // A victim notification contains victims' values, whatever its markings say.
             let grant = reader.visibility(&live.handle)?.grant();
             let Some(grant) = grant.filter(|grant| grant.kind() != ObjectKind::VictimNotification) else { continue };
             let numbers = [live.handle.object.version.0, grant.digest(), live.embargo_ends.map_or(0, |end| end.0)];
@@ -96,7 +95,7 @@ impl Matching {
         Ok(sources)
     }
 
-    /// A digest of the sources that were stored up to a time, and of the rules for them. If it changes, a value may have left the offer.
+    /// A digest of the release rules and the sources stored up to `newest`. If it changes, the offer may contain a stale value.
     pub(crate) fn basis(&self, sources: &[Source], newest: u64) -> [u8; 32] {
         let rules = self.publisher.release_rules();
         let earlier = sources.iter().filter(|source| source.handle.stored.0 <= newest);
@@ -119,12 +118,12 @@ impl Matching {
         for source in sources {
             let Some(opened) = reader.open_uncached(&source.handle)? else { continue };
             let view = opened.view();
-            // It came by transfer, so the purpose is somebody else's consent.
+            // The object came by transfer, so this hub did not mark it as matchable itself.
             if view.share().origin_proof.is_some() {
                 continue;
             }
             let schema = self.access.formats().schema(&view.share().media_type);
-            // Nothing is weaker than its container, whatever the parser said.
+            // The container's restrictions apply to every unit, whatever the parser reported.
             let container = view.units().iter().find(|unit| unit.kind == UnitKind::Container);
             let is_container_free = container.is_some_and(|unit| is_free(&unit.marking));
             for unit in view.units().iter() {
@@ -140,7 +139,7 @@ impl Matching {
                     return Err(ServiceError::not_yet("the hub is stopping"));
                 }
                 for value in of_unit_in(schema, &unit).into_iter().filter_map(offered_key) {
-                    // A digest costs a hundredth of a tag, and many URLs have one host.
+                    // Deduplicate first: a digest is 100 times cheaper than a tag, and many URLs share a host.
                     if !seen.insert(sha256(&[value.as_bytes()]).first_chunk().copied().unwrap_or_default()) {
                         continue;
                     }
@@ -155,7 +154,7 @@ impl Matching {
     }
 }
 
-/// What holds whatever policy says.
+/// Restrictions that apply regardless of policy.
 fn may_offer(marking: &Marking, now: u64) -> bool {
     marking.tlp != Tlp::Red
         && marking.pap != Pap::Red
@@ -164,7 +163,7 @@ fn may_offer(marking: &Marking, now: u64) -> bool {
         && marking.destroy_by.is_none_or(|end| end.0 > now)
 }
 
-/// A limit to no group at all only says that the object stays at home, as matchable ones do.
+/// Whether the marking excludes any recipient. An empty group list is ignored: it only keeps the object itself at this hub.
 fn excludes_any(marking: &Marking, snapshot: &Snapshot, recipients: &BTreeSet<HubId>) -> bool {
     let groups = marking.groups.as_ref().filter(|groups| !groups.is_empty());
     recipients.iter().any(|id| {

@@ -1,4 +1,4 @@
-//! Values as inputs of the function (`protocol-spec/19-matching.md`, 19.2).
+//! Converts values to OPRF inputs (`protocol-spec/19-matching.md`, 19.2).
 
 use std::collections::BTreeSet;
 
@@ -12,45 +12,44 @@ use thiserror::Error;
 use crate::entry::{Inexact, untyped, values_of};
 use crate::oprf::{Blind, Input, Key, Output};
 
-/// Distinct values in one query.
+/// Maximum number of distinct values in a query.
 pub const VALUES_MAX: usize = QUERY_SIZES[2];
-/// Bytes of one value: the longest URL that is recognised.
+/// Maximum size of a value, equal to the longest recognised URL.
 const VALUE_BYTES_MAX: usize = 8 << 10;
 
-/// Why a list cannot be asked. It names the position, counted from 1, and never the value.
+/// An invalid entry in a query. The error contains its position (from 1), never the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum ValueError {
     /// A network.
-    #[error("entry {0} is a network, and matches are exact")]
+    #[error("entry {0} is a network, but only exact values can be matched")]
     Network(usize),
     /// A wildcard.
-    #[error("entry {0} has a wildcard, and matches are exact")]
+    #[error("entry {0} has a wildcard, but only exact values can be matched")]
     Wildcard(usize),
     /// Too long for any indicator.
     #[error("entry {0} is longer than {VALUE_BYTES_MAX} bytes")]
     TooLong(usize),
-    /// The first one that does not fit.
-    #[error("entry {0} goes beyond the {VALUES_MAX} different values that a query holds")]
+    /// The first entry beyond [`VALUES_MAX`].
+    #[error("entry {0} exceeds the limit of {VALUES_MAX} different values per query")]
     TooMany(usize),
 }
 
-/// An asked value.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Value {
-    /// In its canonical spelling.
+    /// The value in canonical form.
     pub(crate) text: String,
-    /// What it was read as, in words.
+    /// The name of the detected type.
     pub(crate) kind: String,
     pub(crate) key: String,
 }
 
 impl ValueError {
-    /// What to do.
+    /// Explains how to fix the entry.
     pub const fn hint(self) -> &'static str {
         match self {
-            Self::Network(_) | Self::Wildcard(_) => "name single addresses and whole names instead",
+            Self::Network(_) | Self::Wildcard(_) => "use single addresses and complete names instead",
             Self::TooLong(_) => "give one value on each line",
-            Self::TooMany(_) => "divide the list; each part counts towards the holders' daily quotas",
+            Self::TooMany(_) => "split the list; each query counts towards your daily quota at the other hubs",
         }
     }
 }
@@ -61,7 +60,7 @@ impl From<ValueError> for ServiceError {
     }
 }
 
-/// Whether a list could be asked. Empty entries, and those that begin with `#`, are skipped but counted.
+/// Validates a query's entries. Empty entries and `#` comments are skipped, but count towards error positions.
 pub fn check_values(entries: &[String]) -> Result<(), ValueError> {
     read_values(entries).map(drop)
 }
@@ -94,7 +93,7 @@ pub(crate) fn read_values(entries: &[String]) -> Result<Vec<Value>, ValueError> 
     Ok(values)
 }
 
-/// The key under which an asker would look for a held value; `None` if nobody can ask for it.
+/// Returns the key under which another hub would query a stored value, or `None` if it cannot be queried.
 pub(crate) fn offered_key(held: Observable) -> Option<String> {
     let asked = match held {
         Observable::FileName(name) => untyped(&name),
@@ -103,17 +102,15 @@ pub(crate) fn offered_key(held: Observable) -> Option<String> {
     (!matches!(asked, Observable::Network(_))).then(|| asked.key())
 }
 
-/// The tag of a value in an offer.
 pub(crate) fn tag(secret: &Key, key: &str) -> u64 {
     with_input(key, |input| tag_of(&secret.evaluate(input)))
 }
 
-/// The element for a value in a query.
 pub(crate) fn blinded(blind: &Blind, key: &str) -> Element {
     with_input(key, |input| blind.blind(input))
 }
 
-/// The tag of a value by the holder's answer; `None` if that is invalid.
+/// Unblinds an answer to get the value's tag. Returns `None` if the element is invalid.
 pub(crate) fn answered_tag(blind: &Blind, key: &str, evaluated: &Element) -> Option<u64> {
     with_input(key, |input| blind.finalize(input, evaluated)).as_ref().map(tag_of)
 }

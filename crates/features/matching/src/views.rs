@@ -1,138 +1,138 @@
-//! What the service takes and returns. Times are POSIX seconds, and identifiers hyphenated UUIDs.
+//! Request and response types. Times are POSIX seconds, and identifiers are hyphenated UUIDs.
 
 use cresset_alerts::HubName;
 use cresset_hub::states;
 use serde::{Deserialize, Serialize};
 
-/// A question to other hubs. It has no `Debug`, so that it cannot be logged.
+/// A request to query other hubs. It does not implement `Debug`, so that the values cannot be logged.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AskForm {
-    /// In any spelling.
+    /// The values to query. They are normalised.
     pub values: Vec<String>,
-    /// Why, for the own hub's list.
+    /// The reason for the query, which is only stored locally.
     pub reason: String,
     /// Hubs by country, domain or id; by default all that take part.
     pub to: Vec<String>,
 }
 
-/// A value of a query that one hub is to be shown.
+/// A request to reveal a queried value to one hub.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RevealForm {
-    /// In any spelling.
+    /// The value to reveal. It is normalised.
     pub value: String,
-    /// A hub that has it, by country, domain or id.
+    /// A hub that has the value, by country, domain or id.
     pub to: String,
     /// The question to that hub.
     pub text: String,
 }
 
 states! {
-    /// What the answers say about a value, or about all values of a query.
+    /// The combined result of all hubs for one value or a whole query.
     Verdict {
-        /// A hub has it.
+        /// At least one hub has the value.
         Match = "match",
-        /// Every hub that was asked has answered, and none has it.
+        /// Every queried hub has answered, and none has the value.
         NoMatch = "no-match",
-        /// No hub is known to have it, but some have not answered.
+        /// No match so far, but some hubs have not answered.
         Unknown = "unknown",
     }
 }
 
 states! {
-    /// What one hub has said.
+    /// One hub's result for a query.
     HolderState {
-        /// It has at least one of the values.
+        /// The hub has at least one of the values.
         Match = "match",
-        /// It has none of them.
+        /// The hub has none of the values.
         NoMatch = "no-match",
-        /// It may still answer.
+        /// The hub may still answer.
         Waiting = "waiting",
-        /// It will not answer.
+        /// The hub refused the query.
         Refused = "refused",
-        /// It could not be asked, stayed silent, or gave an answer that is of no use.
+        /// The hub could not be queried, did not answer, or sent an unusable answer.
         Unknown = "unknown",
     }
 }
 
 states! {
-    /// What became of another hub's query.
+    /// The state of a query received from another hub.
     ReceivedState {
-        /// It waits for a person's approval.
+        /// The query awaits manual approval.
         Waiting = "waiting",
-        /// It is decided, and the reply is not sent yet.
+        /// The query is decided, but the reply is not yet sent.
         Sending = "sending",
-        /// It was answered.
+        /// An answer was sent.
         Answered = "answered",
-        /// It was refused.
+        /// A refusal was sent.
         Refused = "refused",
         /// No reply was sent.
         Unanswered = "unanswered",
     }
 }
 
-/// An own query with its results.
+/// A sent query with its results.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct QueryView {
-    /// Its UUID.
+    /// The query's UUID.
     pub id: String,
     /// When it was sent.
     pub at: u64,
     /// Who asked.
     pub by: String,
-    /// Why.
+    /// The reason for the query.
     pub reason: String,
-    /// Its elements, padding included: what it costs of each quota.
+    /// The number of elements including padding, which is charged to the quota at each hub.
     pub size: usize,
-    /// About all values together.
+    /// The combined result for all values.
     pub verdict: Verdict,
     /// The distinct values, in the order in which they were given.
     pub values: Vec<ValueView>,
-    /// The hubs that were to be asked.
+    /// The result from each addressed hub.
     pub hubs: Vec<HolderView>,
-    /// The values that were shown to a hub.
+    /// The values that were revealed to a hub.
     pub revealed: Vec<Revealed>,
 }
 
-/// One asked value.
+/// The result for one queried value.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct ValueView {
-    /// In its canonical spelling.
+    /// The value in canonical form.
     pub value: String,
-    /// What it was read as, in words.
+    /// The name of the detected type.
     pub kind: String,
-    /// What the answers say.
+    /// The combined result of all hubs.
     pub verdict: Verdict,
-    /// The hubs that have it.
+    /// The hubs that have the value.
     pub hubs: Vec<HubName>,
 }
 
-/// One hub's part in a query.
+/// One hub's result for a query.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HolderView {
     /// The hub.
     pub hub: HubName,
-    /// What it has said.
+    /// The hub's result.
     pub state: HolderState,
-    /// How many of the values it has.
+    /// The number of matching values.
     pub matches: usize,
-    /// Of a refusal: `quota`, `declined`, `no-offer`, `invalid` or `other`.
+    /// The cause of a refusal: `quota`, `declined`, `no-offer`, `invalid` or `other`.
     pub cause: Option<String>,
-    /// Why there is no result, in words.
+    /// A readable explanation if there is no result.
     pub detail: Option<String>,
-    /// When the offer was made that the result is about; while the hub is waited for, its newest one.
+    /// The creation time of the offer that the result is based on, or of the hub's newest offer while waiting.
     pub offer_at: Option<u64>,
 }
 
-/// A value that was shown to a hub.
+/// A value that was revealed to a hub.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Revealed {
-    /// In its canonical spelling.
+    /// The value in canonical form.
     pub value: String,
     /// The hub.
     pub to: HubName,
-    /// The object that holds it.
+    /// The object that contains the value.
     pub object: String,
     /// The last request about that object; answers refer to it.
     pub request: Option<String>,
@@ -141,36 +141,36 @@ pub struct Revealed {
 /// The state of private matching at this hub.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Overview {
-    /// Whether the roster gives this hub the role.
+    /// Whether this hub has the roster role `matching`.
     pub takes_part: bool,
     /// Whether it is configured to make offers.
     pub offers: bool,
-    /// Its current offer.
+    /// This hub's current offer.
     pub offer: Option<OwnOffer>,
     /// The other hubs that take part.
     pub hubs: Vec<PeerOffer>,
-    /// Own queries, newest first.
+    /// Sent queries, newest first.
     pub queries: Vec<QuerySummary>,
-    /// Other hubs' queries: those that wait for a person, then the newest.
+    /// Received queries: first those that await approval, then newest first.
     pub received: Vec<ReceivedQuery>,
-    /// Values that other hubs have revealed, with a request that is not answered.
+    /// Values revealed by other hubs whose requests are still unanswered.
     pub revealed: Vec<RevealedHere>,
 }
 
 /// This hub's offer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct OwnOffer {
-    /// Its UUID.
+    /// The offer's UUID.
     pub id: String,
     /// When it was made.
     pub at: u64,
-    /// The values in it, with their parts.
+    /// The number of offered values, including parts such as the host of a URL.
     pub values: usize,
-    /// Indicators of matchable objects that their own markings keep out of it. What policy hides from the account is not counted.
+    /// The number of indicators excluded by their markings, not counting those that policy hides from the account.
     pub held_back: usize,
     /// Whether older values did not fit.
     pub is_cut: bool,
-    /// The hubs that got it.
+    /// The hubs that received the offer.
     pub recipients: Vec<HubName>,
 }
 
@@ -179,52 +179,52 @@ pub struct OwnOffer {
 pub struct PeerOffer {
     /// The hub.
     pub hub: HubName,
-    /// Its newest offer, unless that has expired.
+    /// The hub's newest offer, unless it has expired.
     pub offer: Option<OfferTerms>,
 }
 
-/// What an offer says besides its tags.
+/// An offer's metadata.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct OfferTerms {
     /// When it was made.
     pub at: u64,
-    /// Its tags, padding included.
+    /// The number of tags, including padding.
     pub size: usize,
-    /// The hub's ordinary quota.
+    /// The hub's default daily quota.
     pub per_day: u64,
     /// Whether a person approves each query.
     pub needs_approval: bool,
 }
 
-/// An own query in a list.
+/// A summary of a sent query.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct QuerySummary {
-    /// Its UUID.
+    /// The query's UUID.
     pub id: String,
     /// When it was sent.
     pub at: u64,
     /// Who asked.
     pub by: String,
-    /// Why.
+    /// The reason for the query.
     pub reason: String,
-    /// How many values it has.
+    /// The number of values.
     pub values: usize,
-    /// About all of them together.
+    /// The combined result for all values.
     pub verdict: Verdict,
 }
 
-/// Another hub's query: all that a holder knows of it.
+/// A query from another hub. The answering hub learns nothing beyond these fields.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ReceivedQuery {
-    /// Its UUID.
+    /// The query's UUID.
     pub id: String,
-    /// The asker.
+    /// The querying hub.
     pub from: HubName,
     /// When it arrived.
     pub at: u64,
-    /// Its elements, padding included.
+    /// The number of elements, including padding.
     pub size: usize,
-    /// What became of it.
+    /// The processing state.
     pub state: ReceivedState,
     /// The cause of a refusal, or why no reply was sent.
     pub detail: Option<String>,
@@ -241,28 +241,28 @@ pub struct RevealedHere {
     pub from: HubName,
     /// When it arrived.
     pub at: u64,
-    /// Its question.
+    /// The other hub's question.
     pub text: String,
-    /// What this hub has.
+    /// The value and the local objects that contain it.
     pub holding: Holding,
 }
 
-/// What this hub has about a revealed value.
+/// This hub's objects that contain a revealed value.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Holding {
     /// The value.
     pub value: String,
-    /// Own objects with it that the reader sees.
+    /// The matching objects that the reader may see.
     pub objects: Vec<OwnObject>,
-    /// Whether there are more.
+    /// Whether the list is truncated.
     pub more: bool,
 }
 
 /// An object of this hub.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct OwnObject {
-    /// Its UUID.
+    /// The object's UUID.
     pub uuid: String,
-    /// Its title; empty if it has none that the reader sees.
+    /// The title, or empty if the reader sees none.
     pub title: String,
 }

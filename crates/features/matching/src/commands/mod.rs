@@ -15,7 +15,6 @@ use crate::control::ROUTE;
 use crate::values::check_values;
 use crate::views::{AskForm, QueryView, RevealForm, Verdict};
 
-/// Largest list.
 const LIST_BYTES_MAX: usize = 8 << 20;
 
 /// The examples that `--help` shows.
@@ -33,21 +32,21 @@ pub const EXAMPLES: &[&str] = &[
 /// The subcommands of `cresset match`.
 #[derive(Debug, Subcommand)]
 pub enum MatchCommand {
-    /// Ask which hubs have these values, without showing them. Exits with 0 for a match, 5 for no match, 3 if unknown.
+    /// Ask which hubs have these values, without revealing them. Exits with 0 for a match, 5 for no match, 3 if unknown.
     Ask(AskArguments),
-    /// Show the results of a query, with the same exit codes.
+    /// Show the results of a query, with the same exit codes as `ask`.
     Show {
-        /// The query.
+        /// The id of the query.
         id: String,
         /// Wait this long for hubs that have not answered (10s, 5m).
         #[arg(long, value_name = "DURATION", value_parser = duration::seconds, default_value = "0")]
         wait: u64,
     },
-    /// Show a value to a hub that has it, as TLP:AMBER+STRICT, and ask that hub about it.
+    /// Reveal a matched value to one hub, as TLP:AMBER+STRICT, and ask that hub about it.
     Reveal {
-        /// The query.
+        /// The id of the query.
         id: String,
-        /// One of its values.
+        /// The value to reveal.
         value: String,
         /// The hub, by country, domain or id.
         #[arg(long, value_name = "HUB")]
@@ -58,18 +57,18 @@ pub enum MatchCommand {
     },
     /// List the offers, your queries, other hubs' queries, and values that were revealed to you.
     List {
-        /// Entries of each list [default: 20].
+        /// Maximum number of entries in each list [default: 20].
         #[arg(long)]
         limit: Option<usize>,
     },
     /// Answer another hub's query that waits for approval.
     Approve {
-        /// The query.
+        /// The id of the query.
         id: String,
     },
     /// Refuse another hub's query that waits for approval.
     Refuse {
-        /// The query.
+        /// The id of the query.
         id: String,
     },
     /// Replace this hub's key and offer now.
@@ -85,7 +84,7 @@ pub struct AskArguments {
     /// Read more values from this file, one per line or as CSV; `-` for standard input. 1,024 values at most.
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Why you ask. It stays at this hub.
+    /// The reason for the query. It is not sent to other hubs.
     #[arg(long)]
     reason: Option<String>,
     /// Ask only these hubs, by country, domain or id [default: all that take part].
@@ -100,7 +99,7 @@ pub struct AskArguments {
 pub fn run(client: &Client, command: &MatchCommand, output: Output) -> Outcome {
     let tells_verdict = matches!(command, MatchCommand::Ask(_) | MatchCommand::Show { .. });
     execute(client, command, output).map_err(|error| match error.exit_code() {
-        // A script would take a missing file or query for "no match".
+        // Use another exit code, or a script would mistake a missing file or query for "no match".
         ExitCode::NotFound if tells_verdict => CommandError::NoResult(Box::new(error)),
         _ => error,
     })
@@ -130,10 +129,10 @@ fn execute(client: &Client, command: &MatchCommand, output: Output) -> Outcome {
     }
 }
 
-/// The lines of a file. They are checked here, so that an error counts them from the file's first.
+/// Reads and validates a file's lines. Validating here makes line numbers in errors refer to the file.
 fn read_values(file: &Path) -> Result<Vec<String>, CommandError> {
     let unreadable = |error: IntakeError| CommandError::input(file, error.to_string(), "save the list as text or CSV");
-    // This refuses a workbook, of which only the first sheet would be asked.
+    // This rejects workbooks, because only their first sheet would be queried.
     let text = decode(files::read(file, LIST_BYTES_MAX)?, LIST_BYTES_MAX).map_err(unreadable)?;
     let mut lines = Vec::new();
     for row in read_rows(text, LIST_BYTES_MAX, |_| false).map_err(unreadable)?.rows {

@@ -11,7 +11,7 @@ use crate::views::{
 
 /// A longer query lists only the values that match, and those that may have been misread.
 const VALUES_LISTED_MAX: usize = 32;
-/// The kind of a value that is no address, name, URL or hash.
+/// The kind of a value that is not an address, name, URL or hash.
 const PLAIN_TEXT: &str = "text";
 
 pub(super) fn query(query: &QueryView) -> String {
@@ -72,7 +72,7 @@ pub(super) fn offer(offer: &OwnOffer) -> String {
         out += &format!("Held back for their markings: {}.\n", counted(offer.held_back, "indicator"));
     }
     if offer.is_cut {
-        out += "warning: it is full, so older values are left out\n";
+        out += "warning: the offer is full, so older values are left out\n";
     }
     out
 }
@@ -125,7 +125,7 @@ fn revealed_here(revealed: &RevealedHere) -> String {
         table.row(["you have", &format!("{}  {}", object.uuid, object.title)]);
     }
     if revealed.holding.more {
-        table.row(["you have", "more, which `cresset search` finds"]);
+        table.row(["you have", "more objects; find them with `cresset search`"]);
     }
     table.row(["to reply", &format!("cresset alert answer {} --text TEXT", revealed.request)]);
     table.section(&format!("{} has revealed {}", name(&revealed.from), clean(&revealed.holding.value)))

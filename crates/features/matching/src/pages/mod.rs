@@ -1,4 +1,4 @@
-//! Private matching: asking, results, revealing and approving. Asked values and reasons are for operators, and stay out of URLs.
+//! Console pages for private matching. Queried values and reasons are visible only to operators, and never appear in URLs.
 
 #[cfg(test)]
 mod tests;
@@ -24,7 +24,6 @@ use crate::views::{
 
 pub(crate) const MATCHING: NavEntry = NavEntry::new(NavGroup::Watch, 60, "Matching", "/matching", "lock");
 
-/// Rows of each list.
 const ROWS_MAX: usize = 100;
 /// How long the form waits for answers before it shows the results.
 const WAIT_S: u64 = 3;
@@ -46,11 +45,11 @@ struct QueryPage {
     page: Page,
     query: QueryView,
     form: Fields,
-    /// Each match as the hub's domain and the value, and in words.
+    /// One option per match: the form value (hub domain and value) and its label.
     choices: Vec<(String, String)>,
 }
 
-/// A state as the macro `ui::status` takes it.
+/// Provides the style and label for the template macro `ui::status`.
 trait Status {
     fn status(&self) -> (&'static str, &'static str);
 }
@@ -152,7 +151,7 @@ async fn query_page(matching: &Arc<Matching>, viewer: &Viewer, id: ObjectUuid, f
     render_with(form.status(), &QueryPage { page, query, form, choices })
 }
 
-/// What the person can correct, or try again, is shown above the form.
+/// Shows correctable and temporary errors above the form, and returns all others.
 fn reject(form: &mut Fields, error: ServiceError) -> Result<(), PageError> {
     if !matches!(error.kind, ErrorKind::Invalid | ErrorKind::Busy) {
         return Err(error.into());
@@ -165,7 +164,7 @@ impl Status for Verdict {
     fn status(&self) -> (&'static str, &'static str) {
         match self {
             Self::Match => ("warn", "Match"),
-            // Not green: it does not say that a value is harmless.
+            // Not green, because no match does not mean that a value is harmless.
             Self::NoMatch => ("info", "No match"),
             Self::Unknown => ("idle", "Unknown"),
         }

@@ -1,4 +1,4 @@
-//! Who may use the forms, without a browser.
+//! Tests of access control on the forms.
 
 use std::sync::Arc;
 

@@ -32,7 +32,7 @@ struct Hub {
     inbox: Mutex<Inbox>,
 }
 
-/// LU has no role unless a test gives it one, and never makes an offer.
+/// LU lacks the `matching` role unless a test assigns it, and never makes an offer.
 struct Net {
     at: Hub,
     ee: Hub,
@@ -56,7 +56,7 @@ impl Net {
         net
     }
 
-    /// With the default configuration and an offer of these values.
+    /// Starts with the default configuration and an offer of `values`.
     async fn holding(values: &[&str]) -> Self {
         let net = Self::start(MatchingConfig::default()).await;
         net.hold(values).await;
@@ -89,7 +89,7 @@ impl Net {
         }
     }
 
-    /// Publishes an event at AT, for nobody.
+    /// Publishes an event at AT without recipients.
     async fn publish(&self, attributes: Vec<Value>, matchable: bool) -> ObjectUuid {
         let id = new_id();
         let event = json!({ "Event": {
@@ -117,7 +117,7 @@ impl Net {
         }
     }
 
-    /// Lets queries go out and replies come back.
+    /// Delivers pending queries and their replies.
     fn settle(&self) {
         for _ in 0..2 {
             self.sync();
@@ -131,7 +131,7 @@ impl Net {
         self.ee.ask("anna".into(), AskForm { values, reason: "case 4711".into(), to: Vec::new() }).await.unwrap()
     }
 
-    /// What EE knows when all hubs have done their work.
+    /// Delivers all messages and returns the query's result at EE.
     async fn result(&self, id: ObjectUuid) -> QueryView {
         self.settle();
         self.ee.show(id, 0).await.unwrap()
@@ -148,12 +148,12 @@ impl Hub {
         Self { matching: Arc::new(matching), inbox: Mutex::default() }
     }
 
-    /// Does with messages what the background task would.
+    /// Processes messages as the background task would.
     fn work(&self) {
         block_in_place(|| self.take_messages(&mut self.inbox.lock(), true)).unwrap();
     }
 
-    /// Sends a message that the service itself would not.
+    /// Sends an arbitrary message, bypassing the service's checks.
     fn send_to(&self, other: &Self, id: ObjectUuid, body: Body) {
         block_in_place(|| self.release(self.plan(id, body, [other.hub.id()].into())?)).unwrap();
     }

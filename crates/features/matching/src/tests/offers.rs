@@ -1,4 +1,4 @@
-//! What an offer holds, and when it is replaced.
+//! Tests of offer contents and replacement.
 
 use cresset_alerts::{MessageForm, MessageKind};
 use cresset_hub::withdrawal::{Class, Order};
@@ -7,7 +7,7 @@ use super::*;
 use crate::oprf::Key;
 use crate::records::DAY_S;
 
-/// The UUID of the offer after the background task has looked at it.
+/// Advances the clock, runs offer maintenance and returns the offer's UUID.
 fn tended(net: &Net, seconds_later: u64) -> String {
     net.gateway.hub.pass(seconds_later);
     block_in_place(|| net.at.tend_offer(false)).unwrap().unwrap().id

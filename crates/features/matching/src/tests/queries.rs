@@ -1,4 +1,4 @@
-//! Results, and what stays secret.
+//! Tests of query results and confidentiality.
 
 use std::collections::BTreeSet;
 

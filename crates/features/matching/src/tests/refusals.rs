@@ -1,4 +1,4 @@
-//! Quotas, approvals, and everything else that must not read as "no match".
+//! Tests that quotas, approvals and failures are never reported as "no match".
 
 use cresset_hub::log::two_person::OperatorApproval;
 use cresset_hub::policy::national;
@@ -102,7 +102,7 @@ mod slow {
         net.hold(&["held.example"]).await;
         for _ in 0..2 {
             assert_eq!(net.ask(&["held.example"]).await.verdict, Verdict::Match);
-            // As after a crash between sending the answer and noting that.
+            // Simulate a crash after the answer was sent but before that was recorded.
             for query in net.at.records.all::<Received>("").unwrap() {
                 net.at.records.put(&Received { is_closed: false, ..query }).unwrap();
             }

@@ -1,4 +1,4 @@
-//! `protocol-spec/vectors/matching.json`, whose figures another implementation has computed.
+//! Checks `protocol-spec/vectors/matching.json`, which another implementation computed.
 
 use data_encoding::HEXLOWER;
 use serde_json::Value;
