@@ -39,7 +39,7 @@ def main() -> None:
         (folder / "keyless.toml").write_text(f"{hub.config.read_text()}\n{channel('keyless')}")
         check = [program("cresset"), "--config", folder / "keyless.toml", "config", "check"]
         refusal = subprocess.run(check, capture_output=True, text=True, check=False).stderr
-        hint = re.search(r"`(echo [^`]+)` makes a signing key", refusal)
+        hint = re.search(r"generate a signing key with `(echo [^`]+)`", refusal)
         assert hint, refusal
         recommended = subprocess.run(["sh", "-c", hint[1]], capture_output=True, text=True, check=True).stdout
         converted = "whsec_" + base64.b64encode(PLAIN_KEY.encode()).decode()

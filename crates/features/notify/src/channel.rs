@@ -1,4 +1,4 @@
-//! One channel, as its collectors, its sender and the status share it.
+//! Channel state shared by the collectors, the sender and status reporting.
 
 use std::sync::Arc;
 
@@ -19,15 +19,15 @@ use crate::sources::Sources;
 use crate::subscription::Change;
 
 const LAST_SUCCESS: &str = "last-success";
-/// Seconds between attempts at entries that the server rejected. It suits greylisting.
+/// Seconds before rejected entries are retried, chosen to suit greylisting.
 pub(crate) const DEFERRAL_S: u64 = 300;
 
 /// A channel's settings and state, without secrets.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ChannelStatus {
-    /// Where its messages go.
+    /// A description of the destination.
     pub destination: String,
-    /// What it reports.
+    /// The subscribed topics.
     pub topics: Vec<Topic>,
     /// The lowest severity of alerts.
     #[serde(default)]
@@ -35,15 +35,15 @@ pub struct ChannelStatus {
     /// The sectors of alerts; empty for all.
     #[serde(default)]
     pub sectors: Vec<String>,
-    /// How many values it watches.
+    /// The number of watched values.
     #[serde(default)]
     pub watched: usize,
     /// Who replaced the configured subscription, if anybody did.
     #[serde(default)]
     pub changed: Option<Change>,
-    /// The strictest content that it carries.
+    /// The strictest TLP label whose content the channel may carry.
     pub ceiling: String,
-    /// Its name, backlog, last success and error.
+    /// The channel's name, backlog, last success and error.
     pub target: TargetStatus,
 }
 
@@ -51,16 +51,15 @@ pub(crate) struct Channel {
     pub(crate) config: ChannelConfig,
     pub(crate) sources: Sources,
     pub(crate) outbox: Arc<Outbox>,
-    /// The end of the change feed when the channel was opened: where a new subscription begins.
+    /// The head of the change feed when the channel was opened. New subscriptions start here.
     pub(crate) opened_at: Cursor,
-    /// The time of that.
+    /// When the channel was opened, in POSIX seconds.
     pub(crate) opened_s: u64,
-    /// The sender's health and controls.
     pub(crate) handle: Handle,
-    /// When the server last accepted a message. An empty outbox proves nothing about it.
+    /// When the server last accepted a message. An empty outbox does not show that the server works.
     last_accepted: Arc<Mutex<Option<u64>>>,
     change: Option<Change>,
-    /// Cancelled once it has a successor.
+    /// Cancelled when a subscription change replaces this channel.
     pub(crate) replaced: CancellationToken,
 }
 
@@ -86,7 +85,7 @@ impl Channel {
         })
     }
 
-    /// The same outbox and sender with another subscription, whose new topics begin now.
+    /// Creates a channel with another subscription but the same outbox and sender. New topics start from now.
     pub(crate) fn successor(
         &self,
         config: ChannelConfig,
@@ -121,7 +120,6 @@ impl Channel {
         }
     }
 
-    /// The server accepted a message.
     pub(crate) fn record_success(&self) -> Result<(), ServiceError> {
         let now = self.sources.hub.now().0;
         *self.last_accepted.lock() = Some(now);

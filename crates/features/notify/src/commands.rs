@@ -30,7 +30,9 @@ pub fn run(client: &Client, command: &NotifyCommand, output: Output) -> Outcome 
         NotifyCommand::Status => {
             let list: ChannelList = client.get("/v1/notify")?;
             output.finish(&list, |list| match list.channels.is_empty() {
-                true => "This hub notifies nobody. [[notify]] in its configuration adds a channel.\n".to_owned(),
+                true => {
+                    "No notification channel is configured. Add a [[notify]] section to the configuration.\n".to_owned()
+                }
                 false => list.channels.iter().map(text).collect::<Vec<_>>().join("\n"),
             })
         }

@@ -29,17 +29,17 @@ outbound_section! {
     #[derive(Clone, Deserialize)]
     #[serde(deny_unknown_fields)]
     pub struct ChannelConfig {
-        /// Its name in commands, and under which its state is stored.
+        /// The channel's name in commands, and the key of its stored state.
         pub name: String,
-        /// What it reports.
+        /// The topics to report.
         #[serde(default = "default_topics")]
         pub(crate) subscribe: BTreeSet<Topic>,
-        /// The strictest content that it carries.
+        /// The strictest TLP label whose content the channel may carry.
         #[serde(default = "default_ceiling", deserialize_with = "tlp")]
         pub(crate) ceiling: Tlp,
         /// The lowest severity of alerts.
         pub(crate) severity: Option<Severity>,
-        /// Alerts that name sectors must name one of these, unless it is empty.
+        /// If not empty, alerts that list sectors must include one of these.
         #[serde(default)]
         pub(crate) sectors: Vec<String>,
         /// Values to look for in arriving objects.
@@ -47,7 +47,7 @@ outbound_section! {
         pub(crate) watch: Vec<String>,
         /// The id of the one constituent whose digests go to this channel's destination.
         pub(crate) account: Option<String>,
-        /// The least time between two rounds of digests.
+        /// The minimum interval between digests.
         pub(crate) digest: Option<String>,
         /// The webhook. Its path is often a secret, and is never shown.
         pub(crate) url: Option<String>,
@@ -83,13 +83,12 @@ pub enum Topic {
     Reviews,
     /// Keys, certificates and the roster, before they expire.
     Expiry,
-    /// Hubs that are away.
+    /// Disconnected hubs.
     Peers,
-    /// What newly concerns a constituent, for that constituent.
+    /// Digests for a constituent about objects that newly concern it.
     Concerns,
 }
 
-/// How the connection to a mail server is protected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Security {
@@ -98,13 +97,11 @@ pub(crate) enum Security {
     None,
 }
 
-/// Where a channel's messages go.
 pub(crate) enum Destination {
     Webhook(Url),
     Mail(MailRoute),
 }
 
-/// Server, sender and recipients.
 #[derive(Clone)]
 pub(crate) struct MailRoute {
     pub(crate) host: String,
@@ -114,7 +111,7 @@ pub(crate) struct MailRoute {
     pub(crate) to: Vec<Mailbox>,
 }
 
-/// An unusable setting.
+/// An invalid channel setting.
 #[derive(Debug, Error)]
 #[error("{}", self.problem())]
 pub struct ConfigError {
@@ -129,7 +126,7 @@ impl ConfigError {
         self.key
     }
 
-    /// What is wrong with it.
+    /// Why the setting is invalid.
     pub fn reason(&self) -> &Problem {
         &self.reason
     }
@@ -141,12 +138,12 @@ impl Diagnostic for ConfigError {
     }
 }
 
-/// Checks all settings that need no file.
+/// Validates the settings without reading any files.
 pub fn validate(configs: &[ChannelConfig]) -> Result<(), ConfigError> {
     let mut names = BTreeSet::new();
     for config in configs {
-        config.require(names.insert(&config.name), "name", "two channels have it")?;
-        config.require(names.len() <= CHANNELS_MAX, "name", format!("a hub has at most {CHANNELS_MAX} channels"))?;
+        config.require(names.insert(&config.name), "name", "two channels have this name")?;
+        config.require(names.len() <= CHANNELS_MAX, "name", format!("at most {CHANNELS_MAX} channels are allowed"))?;
         config.validate_subscriptions()?;
         config.destination()?;
     }
@@ -154,7 +151,7 @@ pub fn validate(configs: &[ChannelConfig]) -> Result<(), ConfigError> {
 }
 
 impl ChannelConfig {
-    /// Whether it leads outside the hub's organisation.
+    /// Whether the channel sends early warnings outside the hub's organisation.
     pub(crate) fn is_outside(&self) -> bool {
         self.wants(Topic::EarlyWarning)
     }
@@ -163,12 +160,11 @@ impl ChannelConfig {
         self.subscribe.contains(&topic)
     }
 
-    /// The least seconds between two rounds of digests.
     pub(crate) fn digest_s(&self) -> u64 {
         self.digest.as_deref().and_then(|text| duration::seconds(text).ok()).unwrap_or(DIGEST_DEFAULT_S)
     }
 
-    /// Whether an alert passes `severity` and `sectors`. One that names no sector concerns all.
+    /// Whether an alert passes the `severity` and `sectors` filters. An alert without sectors matches every sector.
     pub(crate) fn selects(&self, alert: &Alert) -> bool {
         let shares_sector = alert.sectors.iter().any(|sector| self.sectors.contains(sector));
         self.severity.is_none_or(|lowest| alert.severity >= lowest)
@@ -183,7 +179,6 @@ impl ChannelConfig {
         }
     }
 
-    /// Where its messages go, in words.
     pub(crate) fn destination_text(&self) -> String {
         let text = self.destination().map(|destination| destination.to_string()).unwrap_or_default();
         match self.wants(Topic::Concerns) && self.account.is_none() {
@@ -258,8 +253,16 @@ impl ChannelConfig {
         let is_local = url.host_str().is_some_and(is_loopback) && self.proxy.is_none();
         let is_protected = url.scheme() == "https" || (url.scheme() == "http" && is_local);
         self.require(is_protected, "url", "use https; plain http is for loopback only")?;
-        self.require(url.username().is_empty() && url.password().is_none(), "url", "must not hold a user or password")?;
-        self.require(self.key_file.is_some(), "key_file", format!("missing; `{KEY_COMMAND}` makes a signing key"))?;
+        self.require(
+            url.username().is_empty() && url.password().is_none(),
+            "url",
+            "must not contain a user or password",
+        )?;
+        self.require(
+            self.key_file.is_some(),
+            "key_file",
+            format!("missing; generate a signing key with `{KEY_COMMAND}`"),
+        )?;
         Ok(url)
     }
 

@@ -14,7 +14,6 @@ use crate::service::Notifier;
 /// `GET /v1/notify`
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ChannelList {
-    /// In the order of the configuration.
     pub(crate) channels: Vec<ChannelStatus>,
 }
 

@@ -1,4 +1,4 @@
-//! Takes a data subject's value out of the watch lists that were changed while the hub ran.
+//! Erases a data subject's value from watch lists that were edited at run time.
 
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;

@@ -1,10 +1,9 @@
 //! Notifications by mail and signed webhook.
 //!
-//! For each `[[notify]]` channel, collectors put what is due into a durable outbox, and a sender empties it. Channels share nothing, so
-//! a slow one delays no other. Delivery is at least once: a repeat has the same delivery id.
+//! For each `[[notify]]` channel, collectors add items to a durable outbox, and a sender delivers them. Channels are independent,
+//! so a slow one delays no other. Delivery is at least once, and retries keep the same delivery id.
 //!
-//! The outbox holds identifiers and no content. Content is read at the time of sending, so withdrawal, erasure and policy apply to
-//! whatever still waits.
+//! The outbox stores only identifiers. Content is read at send time, so withdrawal, erasure and policy also apply to queued items.
 //!
 //! The crate is internal to the node: its API may change in any release.
 

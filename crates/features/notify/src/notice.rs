@@ -1,30 +1,29 @@
-//! A notification, whatever carries it. Other people's text enters it only through [`inert`].
+//! A transport-independent notification. Untrusted text must pass through [`inert`].
 
 use cresset_hub::text::clean;
 use cresset_protocol::object::marking::Tlp;
 use serde_json::Value;
 
-/// Lines of a list, such as matching objects or duty contacts.
+/// Maximum number of entries in a list, such as matching objects or duty contacts.
 const LIST_LINES_MAX: usize = 100;
 
 #[derive(Debug)]
 pub(crate) struct Notice {
-    /// For programs: a topic, or `test`.
+    /// The machine-readable topic name, or `test`.
     pub(crate) topic: String,
-    /// The name of this hub.
     pub(crate) hub: String,
-    /// The alert or message.
+    /// The id of the alert or message.
     pub(crate) id: Option<String>,
-    /// The label of what it is about.
+    /// The TLP label of the reported content.
     pub(crate) tlp: Tlp,
     pub(crate) is_exercise: bool,
     /// Whether the content is left out, because it is above the channel's ceiling.
     pub(crate) is_withheld: bool,
-    /// What happened, in our own words only.
+    /// A summary of the event. Must not contain untrusted text.
     pub(crate) heading: String,
-    /// The content for programs, unchanged; null if there is none.
+    /// The unmodified machine-readable content, or null.
     pub(crate) content: Value,
-    /// The one address that it is mailed to, in place of the channel's.
+    /// Overrides the channel's mail recipients.
     pub(crate) to: Option<String>,
     title: String,
     lines: Vec<String>,
@@ -53,37 +52,36 @@ impl Notice {
         notice
     }
 
-    /// Says that the content is left out.
     pub(crate) fn withhold(&mut self) {
         self.is_withheld = true;
         self.say(format!("The content is {}, which this channel does not carry.", self.tlp));
     }
 
-    /// Sets the title, which is somebody else's text.
+    /// Sets the title from untrusted text.
     pub(crate) fn set_title(&mut self, title: &str) {
         self.title = inert(title);
     }
 
-    /// Adds a paragraph in our own words.
+    /// Adds a paragraph of trusted text.
     pub(crate) fn say(&mut self, text: impl Into<String>) {
         self.lines.extend([String::new(), text.into(), String::new()]);
     }
 
-    /// Adds a line with somebody else's text, unless that is empty.
+    /// Adds a `name: value` line with an untrusted value, unless the value is empty.
     pub(crate) fn fact(&mut self, name: &str, value: &str) {
         if !value.is_empty() {
             self.lines.push(format!("{:<16}{}", format!("{name}:"), inert(value)));
         }
     }
 
-    /// Adds somebody else's lines, marked so that they cannot pass for ours.
+    /// Adds untrusted text as a quotation, so that it cannot be mistaken for the hub's own.
     pub(crate) fn quote(&mut self, text: &str) {
         self.lines.push(String::new());
         self.lines.extend(text.lines().map(|line| format!("> {}", inert(&line.replace('\t', "    ")))));
         self.lines.push(String::new());
     }
 
-    /// Adds a list. The caller has made other people's text in it [`inert`].
+    /// Adds a list. The caller must pass untrusted text through [`inert`].
     pub(crate) fn list(&mut self, items: &[String]) {
         self.lines.extend(items.iter().take(LIST_LINES_MAX).map(|item| format!("- {item}")));
         if items.len() > LIST_LINES_MAX {
@@ -111,7 +109,7 @@ impl Notice {
     }
 }
 
-/// One line that no mail or chat program turns into a link, a mention or a header: controls are made visible, and values defanged.
+/// Escapes control characters and defangs values, so that mail and chat clients see no link, mention or header in the text.
 pub(crate) fn inert(text: &str) -> String {
     let words: String = clean(text).split_inclusive(' ').map(defang_dots).collect();
     // `=?` would begin an encoded word in a subject (RFC 2047), and `\\` a UNC path.

@@ -1,4 +1,4 @@
-//! What waits for one channel, and how far its collectors have come. None of it is content.
+//! A channel's queue of pending notifications, and its collectors' state. Neither contains object content.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -12,9 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::Topic;
 
-/// Entries in the order of sending.
 const QUEUE: &str = "queue/";
-/// Entries that the server rejected. They are kept apart so that they hold up no other.
+/// Entries that the server rejected, stored separately so that they do not block the queue.
 const DEFERRED: &str = "deferred/";
 
 /// What to report. Identifiers are hyphenated UUIDs.
@@ -29,15 +28,14 @@ pub(crate) enum Item {
     Conditions { topic: Topic, keys: Vec<String> },
 }
 
-/// An item with the progress of its delivery.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Entry {
-    /// Its place in the order of sending.
+    /// The sort key in the queue.
     pub(crate) position: String,
-    /// The same in every attempt, so that a receiver can drop repeats.
+    /// The delivery id. It is the same in every attempt, so that receivers can deduplicate.
     pub(crate) delivery: String,
     pub(crate) item: Item,
-    /// Recipients that have it.
+    /// The recipients that have accepted the message.
     pub(crate) accepted: Vec<String>,
 }
 
@@ -62,7 +60,7 @@ impl Outbox {
         u64::try_from(self.backlog.load(Ordering::Relaxed)).unwrap_or(0)
     }
 
-    /// A row of state; `None` also if it is unreadable, which makes its collector start anew.
+    /// Reads a state row. An unreadable row also gives `None`, which resets its collector.
     pub(crate) fn state<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, StoreError> {
         Ok(self.rows.get(name)?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
     }
@@ -72,7 +70,7 @@ impl Outbox {
         Ok(self.rows.set(name, &encode(value))?)
     }
 
-    /// Adds items together with the state that led to them: durably, and all or none.
+    /// Atomically and durably queues items together with the collector's new state.
     pub(crate) fn push(&self, items: Vec<Item>, mut state: Vec<Row>) -> Result<(), ServiceError> {
         let count = items.len();
         let now = jiff::Timestamp::now().as_nanosecond();
@@ -91,19 +89,17 @@ impl Outbox {
         Ok(())
     }
 
-    /// The entry to send next.
     pub(crate) fn first(&self) -> Result<Option<Entry>, ServiceError> {
         while let Some((position, bytes)) = self.rows.range(QUEUE, "", 1)?.pop() {
             if let Ok(entry) = serde_json::from_slice(&bytes) {
                 return Ok(Some(entry));
             }
-            tracing::error!("a waiting notification is unreadable and is dropped");
+            tracing::error!("dropping an unreadable queued notification");
             self.remove(&position)?;
         }
         Ok(None)
     }
 
-    /// Records which recipients have an entry.
     pub(crate) fn update(&self, entry: &Entry) -> Result<(), ServiceError> {
         self.set_state(&format!("{QUEUE}{}", entry.position), entry)
     }
@@ -136,11 +132,12 @@ pub(crate) fn row(name: impl Into<String>, value: &impl Serialize) -> Row {
 
 pub(crate) fn delivery_id() -> Result<String, ServiceError> {
     let mut id = [0; 16];
-    aws_lc_rs::rand::fill(&mut id).map_err(|_| ServiceError::internal("the system has no randomness"))?;
+    aws_lc_rs::rand::fill(&mut id)
+        .map_err(|_| ServiceError::internal("the system's random number generator failed"))?;
     Ok(HEXLOWER.encode(&id))
 }
 
 fn encode(value: &impl Serialize) -> Vec<u8> {
-    // Only strings, numbers and maps with string keys are stored, which cannot fail.
+    // Serialising strings, numbers and maps with string keys cannot fail.
     serde_json::to_vec(value).unwrap_or_default()
 }

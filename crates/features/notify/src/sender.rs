@@ -18,9 +18,9 @@ use crate::transport::{Failure, Transport};
 
 pub(crate) struct Sender {
     slot: Arc<Slot>,
-    /// `None` after a failure: the next step reads password and certificates again, which the operator may have corrected.
+    /// Reset after a failure, so that the next step rereads the password and certificates, which the operator may have fixed.
     transport: Option<Transport>,
-    /// Rejected entries are not tried again earlier.
+    /// The earliest time at which rejected entries are retried.
     requeue_at: Instant,
 }
 
@@ -35,7 +35,7 @@ impl Sender {
         Self { slot, transport: None, requeue_at: Instant::now() }
     }
 
-    /// One entry at a time, so that an alert overtakes whatever still waits.
+    /// Sends one entry at a time, so that a new alert can overtake queued entries.
     async fn send_next(&mut self, trigger: Trigger) -> Result<Progress, Failure> {
         let current = self.slot.current();
         let channel = &*current;
@@ -44,7 +44,7 @@ impl Sender {
             None => block_in_place(|| Transport::open(&channel.config))?,
         };
         let outbox = &channel.outbox;
-        // Old entries would come before the new one that a wake-up announces.
+        // Do not requeue on a wake-up, because the old entries would delay the new one.
         if trigger == Trigger::Schedule && self.requeue_at <= Instant::now() {
             block_in_place(|| outbox.requeue())?;
             self.requeue_at = Instant::now() + Duration::from_secs(DEFERRAL_S);
@@ -54,11 +54,7 @@ impl Sender {
             match deliver(channel, &transport, &mut entry).await {
                 Ok(()) => block_in_place(|| outbox.remove(&entry.position))?,
                 Err(Failure::Rejected(error)) => {
-                    tracing::warn!(
-                        channel = channel.config.name,
-                        error,
-                        "a notification is rejected; trying again later"
-                    );
+                    tracing::warn!(channel = channel.config.name, error, "a notification was rejected; retrying later");
                     block_in_place(|| outbox.defer(&entry))?;
                     channel.handle.set_problem(Some(Problem::new(error)));
                 }
@@ -76,7 +72,7 @@ impl Sender {
 
 /// Sends a test message to every recipient, and records the outcome in the channel's health.
 pub(crate) async fn test(channel: &Channel) -> Result<(), connector::Failure> {
-    // Beside the sender, so that a test delays no alert.
+    // Send outside the sender task, so that a test does not delay alerts.
     let outcome = send_test(channel).await.map_err(Failure::for_runner);
     channel.handle.run_now(std::future::ready(outcome)).await?;
     channel.handle.wake();
@@ -93,18 +89,19 @@ async fn send_test(channel: &Channel) -> Result<(), Failure> {
     Ok(block_in_place(|| channel.record_success())?)
 }
 
-/// Sends an entry to the recipients that lack it.
+/// Sends an entry to the recipients that have not yet accepted it.
 async fn deliver(channel: &Channel, transport: &Transport, entry: &mut Entry) -> Result<(), Failure> {
     let Some(notice) = block_in_place(|| compose(&channel.config, &channel.sources, &entry.item))? else {
         return Ok(());
     };
     if channel.config.is_outside() {
         let releases = channel.sources.alerts.check_releases();
-        releases.map_err(|reason| Failure::Unavailable(format!("the hub releases nothing now: {reason}")))?;
+        releases
+            .map_err(|reason| Failure::Unavailable(format!("the hub cannot release data at the moment: {reason}")))?;
     }
     // A digest cannot be withdrawn, and a wrong marking is the usual reason for an emergency stop.
     if matches!(entry.item, Item::Digest { .. }) && channel.sources.hub.membership().stopped.is_some() {
-        return Err(Failure::Unavailable("releases are stopped; `cresset orders` says by whom".to_owned()));
+        return Err(Failure::Unavailable("releases are stopped; `cresset orders` shows who stopped them".to_owned()));
     }
     let mut outcome = Ok(());
     for recipient in notice.to.clone().map_or_else(|| transport.recipients(), |own| vec![own]) {
@@ -123,7 +120,7 @@ async fn deliver(channel: &Channel, transport: &Transport, entry: &mut Entry) ->
             }
         }
     }
-    // A notice without content has not delivered the warning.
+    // An early warning counts as delivered only if the notice included its content.
     if channel.config.is_outside()
         && !notice.is_withheld
         && !entry.accepted.is_empty()

@@ -22,12 +22,12 @@ use crate::subscription::{Change, Stored, SubscribeError, Subscription};
 pub struct Notifier {
     pub(crate) channels: Vec<Arc<Slot>>,
     pub(crate) rows: KeyValues,
-    /// Changed subscriptions by channel. They are encrypted, because what a hub watches is not public.
+    /// Subscription overrides by channel. Encrypted, because watch lists are confidential.
     pub(crate) changes: KeyValues,
 }
 
 impl Notifier {
-    /// Channels that passed [`validate`](crate::validate). A new one reports what happens from now on.
+    /// Opens channels that passed [`validate`](crate::validate). A new channel reports only future events.
     pub fn new(
         context: &GatewayContext,
         alerts: Arc<Alerts>,
@@ -56,12 +56,12 @@ impl Notifier {
         self.channels.iter().map(|slot| slot.current().status()).collect()
     }
 
-    /// What a channel reports now.
+    /// Returns a channel's current subscription.
     pub fn subscription(&self, name: &str) -> Result<Subscription, ServiceError> {
         Ok(self.slot(name)?.current().config.subscription())
     }
 
-    /// Replaces what a channel reports, at once and until [`Self::reset`]. New topics begin now. It blocks.
+    /// Overrides a channel's subscription until [`Self::reset`]. New topics start from now. Blocking.
     pub fn subscribe(&self, name: &str, subscription: Subscription, by: &AccountId) -> Result<(), SubscribeError> {
         let slot = self.slot(name)?;
         let change = Change { account: by.to_string(), at: slot.current().sources.hub.now().0 };
@@ -70,14 +70,14 @@ impl Notifier {
         Ok(())
     }
 
-    /// Goes back to the configured subscription. It blocks.
+    /// Restores the configured subscription. Blocking.
     pub fn reset(&self, name: &str, by: &AccountId) -> Result<(), SubscribeError> {
         self.slot(name)?.replace(None)?;
-        tracing::info!(channel = name, %by, "a subscription was set back to the configured one");
+        tracing::info!(channel = name, %by, "a subscription was reset to the configured one");
         Ok(())
     }
 
-    /// Sends a test message at once, ahead of what waits. The channel's state afterwards has the error, if it failed.
+    /// Sends a test message immediately, bypassing the queue. A delivery error is reported in the returned status.
     pub async fn test(&self, name: &str) -> Result<ChannelStatus, ServiceError> {
         let channel = self.slot(name)?.current();
         let error = sender::test(&channel).await.err().map(|failure| failure.problem);
@@ -92,7 +92,7 @@ impl Notifier {
         })
     }
 
-    /// A channel that came back under an old name would otherwise report everything since it was removed.
+    /// Deletes the state of removed channels, so that one that is added again does not report all events since its removal.
     pub(crate) fn forget_removed_channels(&self) -> Result<(), ServiceError> {
         let is_configured = |name: &str| self.slot(name).is_ok();
         let mut changed = self.changes.names("")?;

@@ -1,4 +1,4 @@
-//! A configured channel over time: a change of its subscription replaces the [`Channel`], which itself never changes.
+//! Holds the current [`Channel`] of a configuration entry. Channels are immutable, so a subscription change swaps in a new one.
 
 use std::sync::Arc;
 
@@ -12,20 +12,19 @@ use crate::config::ChannelConfig;
 use crate::sources::Sources;
 use crate::subscription::{Stored, SubscribeError};
 
-/// Makes what a channel with these settings reads from.
 pub(crate) type SourcesOf = Arc<dyn Fn(&ChannelConfig) -> Sources + Send + Sync>;
 
 pub(crate) struct Slot {
-    /// As the configuration has it.
+    /// The settings from the configuration file, without overrides.
     pub(crate) configured: ChannelConfig,
     current: RwLock<Arc<Channel>>,
     sources_of: SourcesOf,
-    /// Changed subscriptions by channel. The lock keeps the stored and the running one the same.
+    /// Subscription overrides by channel. The lock keeps the stored and the active subscription consistent.
     changes: Mutex<KeyValues>,
 }
 
 impl Slot {
-    /// With the stored subscription, unless the configuration no longer allows it.
+    /// Opens the channel with its stored subscription override, unless the configuration no longer allows it.
     pub(crate) fn open(
         configured: ChannelConfig,
         sources_of: SourcesOf,
@@ -35,7 +34,7 @@ impl Slot {
         let stored = changes.get(&configured.name)?.and_then(|bytes| serde_json::from_slice::<Stored>(&bytes).ok());
         let changed = stored.and_then(|Stored { subscription, change }| {
             let config = configured.subscribed_to(subscription);
-            let config = config.inspect_err(|error| tracing::warn!(%error, "a changed subscription no longer applies"));
+            let config = config.inspect_err(|error| tracing::warn!(%error, "ignoring a stored subscription that the configuration no longer allows"));
             Some((config.ok()?, Some(change)))
         });
         let (config, change) = changed.unwrap_or_else(|| (configured.clone(), None));
@@ -48,9 +47,9 @@ impl Slot {
         self.current.read().clone()
     }
 
-    /// Stores a subscription and applies it; `None` goes back to the configured one. It blocks.
+    /// Stores and applies a subscription override. `None` restores the configured subscription. Blocking.
     pub(crate) fn replace(&self, stored: Option<Stored>) -> Result<(), SubscribeError> {
-        // Only strings and numbers are stored, which cannot fail.
+        // Serialising strings and numbers cannot fail.
         let row = stored.as_ref().map(|stored| serde_json::to_vec(stored).unwrap_or_default());
         let (config, change) = match stored {
             Some(Stored { subscription, change }) => (self.configured.subscribed_to(subscription)?, Some(change)),

@@ -1,4 +1,4 @@
-//! What one channel reads from, and as whom.
+//! A channel's data sources, and the principal with which it reads them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,12 +23,11 @@ pub(crate) struct Sources {
     pub(crate) alerts: Arc<Alerts>,
     pub(crate) concerns: Concerns,
     pub(crate) conditions: Arc<dyn Conditions>,
-    /// Each watched value as it is configured.
     watched: Vec<String>,
-    /// What each of them may mean.
+    /// The search terms for each watched value.
     pub(crate) terms: Vec<Vec<Term>>,
     principal: Principal,
-    /// Keeps the readers' scans going.
+    /// Readers stop scanning when this is dropped.
     alive: Arc<()>,
 }
 
@@ -57,7 +56,7 @@ impl Sources {
         }
     }
 
-    /// Reads objects; it sees nothing of TLP:RED.
+    /// Returns a reader that cannot see TLP:RED.
     pub(crate) fn reader(&self) -> Reader<'_> {
         self.access.reader(
             self.principal.clone(),
@@ -66,7 +65,7 @@ impl Sources {
         )
     }
 
-    /// For the lists of [`Alerts`] only, which leave out TLP:RED content. The duty officer must hear that such an alert has come.
+    /// Use only for [`Alerts`] listings, which omit TLP:RED content. It lets the duty officer learn that a TLP:RED alert arrived.
     pub(crate) fn listing_reader(&self) -> Reader<'_> {
         let mut principal = self.principal.clone();
         principal.client.cleared = principal.client.kind.is_own();
@@ -83,23 +82,23 @@ impl Sources {
         self.alerts.messages(&self.listing_reader(), &Filter { open: false, since: Some(time), limit: usize::MAX })
     }
 
-    /// One of them; `None` if it is withdrawn or hidden.
+    /// Returns one message, or `None` if it is withdrawn or hidden.
     pub(crate) fn message(&self, id: &str, stored: u64) -> Result<Option<MessageEntry>, ServiceError> {
         let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { return Ok(None) };
         let find = |entries: Vec<MessageEntry>| entries.into_iter().find(|entry| entry.id == id);
         match find(self.alerts.thread(&self.reader(), &uuid)?) {
             Some(entry) => Ok(Some(entry)),
-            // Only the list has TLP:RED without opening it, but the list has a limit.
+            // Fall back to the listing, which is limited in length but includes TLP:RED messages without opening them.
             None => self.messages_since(stored).map(find),
         }
     }
 
-    /// The watched values that the visible part of an object has.
+    /// Returns the watched values found in the visible part of an object.
     pub(crate) fn watched_in(&self, object: &AuthorisedView) -> BTreeSet<&str> {
         self.watched_positions(object).into_iter().filter_map(|at| self.watched.get(at)).map(String::as_str).collect()
     }
 
-    /// Their positions in the watch list, which, unlike the values, may be stored unencrypted.
+    /// Returns the watch list positions of the matches. Unlike the values, positions may be stored unencrypted.
     pub(crate) fn watched_positions(&self, object: &AuthorisedView) -> BTreeSet<usize> {
         let schema = self.access.formats().schema(&object.view().share().media_type);
         let matcher = Matcher::new(&self.terms);
@@ -107,7 +106,7 @@ impl Sources {
     }
 }
 
-/// Any text is a value. `tag:NAME` is also a tag, and `KIND:NAME`, such as `actor:Sandworm`, also a topic.
+/// Every entry is searched as a value. `tag:NAME` also matches a tag, and `KIND:NAME` (such as `actor:Sandworm`) a topic.
 fn terms(text: &str) -> Vec<Term> {
     let named = match text.strip_prefix("tag:") {
         Some(name) => Some(Term::Tag(name.to_owned())),

@@ -1,4 +1,4 @@
-//! What a channel reports, as operators change it while the hub runs. Its destination and ceiling come from the configuration alone.
+//! Subscriptions that operators change at run time. Destinations and ceilings can only be set in the configuration.
 
 use std::collections::BTreeSet;
 
@@ -9,17 +9,17 @@ use thiserror::Error;
 
 use crate::config::{ChannelConfig, ConfigError, Topic};
 
-/// All watched values of a changed subscription together. They are stored as one row.
+/// Maximum total size of an override's watched values, which are stored in one row.
 const WATCHED_BYTES_MAX: usize = 4 << 20;
 
 /// The settings `subscribe`, `severity`, `sectors` and `watch` of a channel.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscription {
-    /// What it reports.
+    /// The topics to report.
     pub topics: BTreeSet<Topic>,
     /// The lowest severity of alerts.
     pub severity: Option<Severity>,
-    /// Alerts that name sectors must name one of these, unless it is empty.
+    /// If not empty, alerts that list sectors must include one of these.
     pub sectors: Vec<String>,
     /// Values to look for in arriving objects.
     pub watch: Vec<String>,
@@ -34,7 +34,6 @@ pub struct Change {
     pub at: u64,
 }
 
-/// A changed subscription as it is stored.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Stored {
     pub(crate) subscription: Subscription,
@@ -44,7 +43,7 @@ pub(crate) struct Stored {
 /// Why a subscription was not changed.
 #[derive(Debug, Error)]
 pub enum SubscribeError {
-    /// The configuration would refuse it too, or only the configuration may say it.
+    /// The subscription is invalid, or may only be set in the configuration file.
     #[error(transparent)]
     Invalid(#[from] ConfigError),
     /// There is no such channel, or the change cannot be stored.
@@ -53,7 +52,7 @@ pub enum SubscribeError {
 }
 
 impl Topic {
-    /// Those that can be turned on and off while the hub runs. The others go outside its organisation.
+    /// The topics that can be toggled at run time. The others send data outside the hub's organisation.
     pub const ADJUSTABLE: [Self; 7] =
         [Self::Alerts, Self::Overdue, Self::Requests, Self::Watch, Self::Reviews, Self::Expiry, Self::Peers];
 }

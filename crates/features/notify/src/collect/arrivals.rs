@@ -1,4 +1,4 @@
-//! Alerts, early warnings and messages in the change feed.
+//! Collects alerts, early warnings and messages from the change feed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::config::{ChannelConfig, Topic};
 use crate::outbox::{Item, Row, row};
 
 const POSITION: &str = "position/arrivals";
-/// Alerts that policy hid when they came, each with that time. A rule may wait for confirmations, which the feed does not report.
+/// Key for alerts that policy hid on arrival. They are rechecked, since a rule may wait for confirmations, which the feed omits.
 const HIDDEN: &str = "hidden";
 const HIDDEN_MAX: usize = 200;
 const HIDDEN_AGE_MAX_S: u64 = 3_600;
@@ -60,7 +60,7 @@ fn alerts<'a>(
             continue;
         };
         let reported = format!("reported/{id}");
-        // Whoever heard of an alert also hears how it goes on, even at a lower severity.
+        // Once an alert was reported, report all its updates, even at a lower severity.
         let is_due = match channel.outbox.state::<u64>(&reported)? {
             Some(version) => version != entry.version,
             None => is_selected(&channel.config, &entry),
@@ -79,7 +79,7 @@ fn alerts<'a>(
 fn is_selected(config: &ChannelConfig, entry: &AlertEntry) -> bool {
     match config.is_outside() {
         true => entry.own && entry.early_warning,
-        // Severity and sectors of TLP:RED are unknown here.
+        // A TLP:RED alert passes the filter, because its severity and sectors are not readable here.
         false => entry.alert.as_ref().is_none_or(|alert| config.selects(alert)),
     }
 }

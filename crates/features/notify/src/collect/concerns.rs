@@ -1,4 +1,4 @@
-//! Objects in the change feed that newly concern constituents, as one digest for each.
+//! Collects objects that newly concern constituents into one digest per constituent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,18 +12,16 @@ use crate::config::Topic;
 use crate::outbox::{Item, row};
 
 const POSITION: &str = "position/concerns";
-/// When digests were queued last.
 const LAST_ROUND: &str = "state/concerns";
 /// Objects with an embargo, whose end the change feed does not report.
 const EMBARGOED: &str = "state/embargoed";
 const OBJECTS_PER_DIGEST: usize = 100;
-/// Pairs of an account and an object, and pages of the feed, after which a round is queued and another one follows.
+/// Limits per round on (account, object) pairs and on feed pages. The rest goes into the next round.
 const PAIRS_MAX: usize = 1_000_000;
 const PAGES_MAX: usize = 64;
-/// With this backlog the collector pauses. It loses nothing, because its position stays.
+/// The collector pauses at this backlog. It keeps its feed position, so nothing is lost.
 const BACKLOG_MAX: u64 = 200_000;
 
-/// What one round has found.
 struct Round<'a> {
     channel: &'a Channel,
     only: Option<AccountId>,
@@ -32,7 +30,7 @@ struct Round<'a> {
     embargoed: BTreeMap<String, Embargo<String>>,
 }
 
-/// Handles all changes since the last round, unless that was too recently; returns whether there are more.
+/// Collects the changes since the last round, once the digest interval has passed. Returns whether more changes remain.
 pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
     let config = &channel.config;
     let outbox = &channel.outbox;
@@ -77,7 +75,7 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
 }
 
 impl Round<'_> {
-    /// Adds a version to the digests of those who are not `told` yet.
+    /// Adds a version to the digest of each concerned account that is not yet in `told`.
     fn add(&mut self, handle: &ObjectHandle, mut told: BTreeSet<String>) -> Result<(), ServiceError> {
         let sources = &self.channel.sources;
         let uuid = handle.object.uuid;

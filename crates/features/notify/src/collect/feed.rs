@@ -10,22 +10,20 @@ use serde::{Deserialize, Serialize};
 use crate::channel::Channel;
 use crate::outbox::{Item, Row, row};
 
-/// Changes that are read at a time.
 const PAGE: usize = 2_048;
 
-/// An object to look at again when its embargo ends, which the feed does not report.
+/// An object to recheck when its embargo ends, because the change feed does not report that.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Embargo<T: Ord> {
     pub(super) ends: u64,
-    /// The accounts or watched values that have had their notice, because the embargo is on other parts.
+    /// The accounts or watched values that were already reported for parts without an embargo.
     pub(super) told: BTreeSet<T>,
 }
 
-/// The next part of the feed.
 pub(super) struct FeedPage<'a> {
     channel: &'a Channel,
     name: &'static str,
-    /// The position after it, if that is not the stored one.
+    /// The position after this page, if it differs from the stored position.
     next: Option<String>,
     feed: Feed<'a, ChangePage>,
     pub(super) more: bool,
@@ -34,7 +32,7 @@ pub(super) struct FeedPage<'a> {
 }
 
 impl<'a> FeedPage<'a> {
-    /// After the position of this name. A new one begins where the channel was opened, so that history is not reported.
+    /// Reads the page after the stored position `name`. A new position starts where the channel was opened, to skip history.
     pub(super) fn read(channel: &'a Channel, name: &'static str) -> Result<Self, ServiceError> {
         let access = &channel.sources.access;
         let position = channel.outbox.state::<String>(name)?.map_or(Ok(None), |text| access.decode_cursor(&text))?;
@@ -53,7 +51,7 @@ impl<'a> FeedPage<'a> {
         Ok(true)
     }
 
-    /// Moves past the page in one write with what was found in it. Returns whether the feed has more.
+    /// Atomically queues `items` and advances the position past this page. Returns whether the feed has more.
     pub(super) fn commit(self, items: Vec<Item>, mut state: Vec<Row>) -> Result<bool, ServiceError> {
         if !items.is_empty() || !state.is_empty() {
             state.extend(self.next.map(|next| row(self.name, &next)));
@@ -65,7 +63,7 @@ impl<'a> FeedPage<'a> {
     }
 }
 
-/// Drops state that is not in use: a later subscription must not report what came in between.
+/// Deletes an unsubscribed topic's state, so that resubscribing does not report the events in between.
 pub(super) fn forget(channel: &Channel, name: &str) -> Result<bool, ServiceError> {
     if channel.outbox.state::<IgnoredAny>(name)?.is_some() {
         channel.outbox.push(Vec::new(), vec![(name.to_owned(), None)])?;

@@ -1,4 +1,4 @@
-//! Finds what a channel has to report. Each function is a task of its own, so that none delays an alert.
+//! Collects the events that a channel must report. Each collector is a separate task, so that none delays an alert.
 
 mod arrivals;
 mod concerns;
@@ -18,7 +18,7 @@ use crate::channel::Channel;
 use crate::config::Topic;
 use crate::slot::Slot;
 
-/// Between looks at the change feed. Alerts do not wait for it: it keeps the part of the feed before them short.
+/// The change feed's polling interval. Alerts wake their collector at once; polling only keeps its backlog short.
 const FEED_PERIOD: Duration = Duration::from_secs(1);
 const STATE_PERIOD: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 10 });
 const ERROR_PAUSE: Duration = Duration::from_secs(10);
@@ -28,7 +28,7 @@ pub(crate) async fn run(slot: &Slot, stop: &CancellationToken) {
     while run_until_replaced(slot.current(), stop).await {}
 }
 
-/// Whether the channel has a successor. All tasks have ended by then, so no two work on the same state.
+/// Returns whether the channel was replaced. All tasks have stopped by then, so old and new tasks never share state.
 async fn run_until_replaced(channel: Arc<Channel>, stop: &CancellationToken) -> bool {
     let mut tasks = JoinSet::new();
     tasks.spawn(arrivals(channel.clone()));
@@ -52,7 +52,7 @@ async fn run_until_replaced(channel: Arc<Channel>, stop: &CancellationToken) -> 
     matches!(ended, Some(None))
 }
 
-/// Alerts, early warnings and requests, as soon as they are stored.
+/// Collects alerts, early warnings and requests as soon as they are stored.
 async fn arrivals(channel: Arc<Channel>) {
     let mut changes = channel.sources.alerts.subscribe();
     loop {
@@ -64,7 +64,7 @@ async fn arrivals(channel: Arc<Channel>) {
     }
 }
 
-/// Objects that a collector finds in the change feed.
+/// Runs a collector that polls the change feed.
 async fn follow(channel: Arc<Channel>, collect: fn(&Channel) -> Result<bool, ServiceError>) {
     loop {
         if !step(&channel, collect).await {
@@ -73,19 +73,17 @@ async fn follow(channel: Arc<Channel>, collect: fn(&Channel) -> Result<bool, Ser
     }
 }
 
-/// Acknowledgements that are overdue.
 async fn overdue(channel: Arc<Channel>) {
     let mut changes = channel.sources.alerts.subscribe();
     while channel.config.wants(Topic::Overdue) {
         changes.mark_unchanged();
         step(&channel, |channel| states::overdue(channel).map(|()| false)).await;
-        // Each look goes through all alerts, so a burst of changes gets one.
+        // Each check scans all alerts, so coalesce bursts of changes.
         sleep(FEED_PERIOD).await;
         let _ = timeout(STATE_PERIOD, changes.changed()).await;
     }
 }
 
-/// Conditions of the hub.
 async fn conditions(channel: Arc<Channel>, topic: Topic) {
     while channel.config.wants(topic) {
         step(&channel, |channel| states::conditions(channel, topic).map(|()| false)).await;
@@ -93,7 +91,7 @@ async fn conditions(channel: Arc<Channel>, topic: Topic) {
     }
 }
 
-/// Whether there is more to do at once. A failed step changes nothing, so the next one repeats it.
+/// Runs one step and returns whether to continue immediately. A failed step changes nothing, so it is safe to retry.
 async fn step(channel: &Channel, collect: impl Fn(&Channel) -> Result<bool, ServiceError>) -> bool {
     if channel.replaced.is_cancelled() {
         return false;

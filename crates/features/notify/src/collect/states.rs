@@ -1,4 +1,4 @@
-//! States that last: each is reported once, across restarts too.
+//! Collects ongoing conditions. Each is reported once, even across restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,7 @@ pub(super) fn overdue(channel: &Channel) -> Result<(), ServiceError> {
     if before.as_ref() == Some(&current) {
         return Ok(());
     }
-    // A new channel does not report what was overdue before it.
+    // A new channel does not report deadlines that passed before it was opened.
     let new = current.iter().filter(|one| match &before {
         Some(before) => !before.contains(*one),
         None => one.0 >= Some(channel.opened_s),
@@ -34,7 +34,7 @@ pub(super) fn overdue(channel: &Channel) -> Result<(), ServiceError> {
     channel.outbox.push(new.map(|(_, id)| Item::Overdue { id: id.clone() }).collect(), vec![row(OVERDUE, &current)])
 }
 
-/// All that become due together are one notice: a hub that loses its network sends one mail, and not one for each peer.
+/// Combines conditions that become due together, so that a network outage causes one mail and not one per peer.
 pub(super) fn conditions(channel: &Channel, topic: Topic) -> Result<(), ServiceError> {
     let name = format!("state/{topic}");
     let now = channel.sources.hub.now().0;

@@ -1,4 +1,4 @@
-//! Objects in the change feed that have a watched value.
+//! Collects objects that contain a watched value from the change feed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,9 +15,9 @@ use crate::sources::Sources;
 const POSITION: &str = "position/watch";
 /// Objects that may show a watched value when their embargo ends.
 const EMBARGOED: &str = "state/watch-embargoed";
-/// So that a bulk import makes few messages.
+/// Batching keeps the number of messages low during a bulk import.
 const OBJECTS_PER_NOTICE: usize = 100;
-/// With this backlog the collector pauses. It loses nothing, because its position stays.
+/// The collector pauses at this backlog. It keeps its feed position, so nothing is lost.
 const BACKLOG_MAX: u64 = 10_000;
 
 /// Handles one page of the feed; returns whether there are more.
@@ -35,7 +35,7 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
     let mut embargoed = before.clone();
     let mut handles = Vec::new();
     if !page.stored.is_empty() {
-        // The index spares opening the objects that cannot match.
+        // Use the index to avoid opening objects that cannot match.
         let mut candidates = sources.access.candidates_each(&sources.terms.concat())?;
         candidates.retain(|ids| ids.as_ref().is_none_or(|ids| !ids.is_empty()));
         let is_candidate = |handle: &&ObjectHandle| {
@@ -62,8 +62,8 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
     page.commit(items.collect(), Vec::from_iter((embargoed != before).then(|| row(EMBARGOED, &embargoed))))
 }
 
-/// Whether a version shows a watched value that the object did not show before: an event that is edited daily is reported once.
-/// Keeps the object in `embargoed` for as long as it may show more later.
+/// Whether this version adds a watched value to the object, so that an event that is edited daily is reported only once. Keeps the
+/// object in `embargoed` while an embargo may hide further values.
 fn adds_watched_value(
     sources: &Sources,
     reader: &Reader<'_>,
@@ -75,7 +75,7 @@ fn adds_watched_value(
         Ok(object.iter().flat_map(|object| sources.watched_positions(object)).collect())
     };
     let uuid = &handle.object.uuid;
-    // Asked first, so that an embargo which ends during the read is not missed.
+    // Check the embargo first, so that one that ends during the read is not missed.
     let ends = sources.access.live_version(uuid)?.and_then(|live| live.embargo_ends);
     let found = watched_in(handle)?;
     let earlier = match ends {

@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::config::{ChannelConfig, Topic};
 use crate::notice::{Notice, inert};
 
-/// Duty contacts are personal data for the hub's own organisation.
+/// Duty contacts are personal data, intended only for the hub's own organisation.
 const CONTACTS_TLP: Tlp = Tlp::Amber;
 
 /// An alert or early warning, its update or its all-clear.
@@ -75,7 +75,7 @@ pub(super) fn overdue(config: &ChannelConfig, hub: &str, escalation: &Escalation
     notice
 }
 
-/// Policy may hide who sent something.
+/// Returns a placeholder if policy hides the sender.
 pub(super) fn country(hub: &HubName) -> &str {
     if hub.country.is_empty() { "an unnamed hub" } else { &hub.country }
 }

@@ -1,4 +1,4 @@
-//! Digests of what concerns a constituent.
+//! Composes digests of the objects that concern a constituent.
 
 use cresset_constituents::Item;
 use cresset_hub::error::ServiceError;
@@ -10,13 +10,13 @@ use crate::config::{ChannelConfig, Topic};
 use crate::notice::{Notice, inert};
 use crate::sources::Sources;
 
-/// Of one object in the text; the feed has all.
+/// Limits per object in the message text. The constituent's feed has the full lists.
 const REASONS_MAX: usize = 50;
 const FIXES_MAX: usize = 5;
-/// After this time a digest for a contact address is dropped: among thousands of addresses, some are always wrong.
+/// Undelivered digests for contact addresses expire, because some of the thousands of addresses are always invalid.
 const AGE_MAX_S: u64 = 7 * 86_400;
 
-/// Read as the account. The strictest unit that it sees of each object decides whether that is within the ceiling.
+/// Composes a digest with the account's access rights. An object's strictest visible unit is compared with the ceiling.
 pub(super) fn digest(
     config: &ChannelConfig,
     sources: &Sources,
@@ -31,7 +31,7 @@ pub(super) fn digest(
         _ => return Ok(None),
     };
     if to.is_some() && sources.hub.now().0.saturating_sub(since) > AGE_MAX_S {
-        tracing::warn!(channel = config.name, account = id, "a digest was not accepted for a week and is dropped");
+        tracing::warn!(channel = config.name, account = id, "dropping a digest that could not be delivered for a week");
         return Ok(None);
     }
     let reader = sources.concerns.reader_of(&account);
@@ -50,7 +50,7 @@ pub(super) fn digest(
         1 => "A report concerns your organisation".to_owned(),
         count => format!("{count} reports concern your organisation"),
     };
-    // What an organisation has registered is not public, even if the object is.
+    // An organisation's registered assets are not public, even if the object is.
     let mut notice =
         Notice::new(&sources.hub.name(), Topic::Concerns, tlp.max(Tlp::Green.min(config.ceiling)), heading);
     notice.is_exercise = items.iter().flat_map(|item| &item.reasons).all(|reason| reason.exercise);
@@ -58,7 +58,7 @@ pub(super) fn digest(
     notice.set_title(&account.organisation.name);
     notice.list(&Vec::from_iter(items.iter().map(|item| lines(item, is_carried(&item)))));
     notice
-        .say("The hub has everything for you at /feeds/mine/page, and for programs at /feeds/mine. Use your API key.");
+        .say("Full details are on the hub at /feeds/mine/page, and machine-readable at /feeds/mine. Use your API key.");
     if !shown.is_empty() {
         notice.content = json!({ "account": id, "items": shown });
     }

@@ -1,4 +1,4 @@
-//! Turns an item into a notice, from what the channel may read at this moment.
+//! Turns an outbox item into a notice, using the channel's current access rights.
 
 mod alert;
 mod digest;
@@ -15,7 +15,7 @@ use crate::notice::Notice;
 use crate::outbox::Item;
 use crate::sources::Sources;
 
-/// `None` if there is nothing to report any more: it is withdrawn, hidden, superseded or over.
+/// Returns `None` if the item's subject has since been withdrawn, hidden, superseded or resolved.
 pub(crate) fn compose(config: &ChannelConfig, sources: &Sources, item: &Item) -> Result<Option<Notice>, ServiceError> {
     let hub = sources.hub.name();
     Ok(match item {
@@ -66,8 +66,8 @@ fn message(config: &ChannelConfig, hub: &str, entry: &MessageEntry) -> Notice {
 fn conditions(config: &ChannelConfig, hub: &str, topic: Topic, texts: &[String]) -> Notice {
     let heading = match topic {
         Topic::Reviews => "Reviews are overdue",
-        Topic::Expiry => "Keys or certificates expire",
-        _ => "Hubs are away",
+        Topic::Expiry => "Keys or certificates expire soon",
+        _ => "Hubs are disconnected",
     };
     let mut notice = Notice::new(hub, topic, Tlp::Green, heading);
     if notice.tlp <= config.ceiling {

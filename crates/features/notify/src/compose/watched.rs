@@ -46,7 +46,7 @@ pub(super) fn matches(
         1 => "A watched value was reported".to_owned(),
         count => format!("Watched values were reported in {count} objects"),
     };
-    // What a hub watches is not public, even if the object is.
+    // The watch list is not public, even if the object is.
     let mut notice = Notice::new(&sources.hub.name(), Topic::Watch, tlp.max(Tlp::Green.min(config.ceiling)), heading);
     (notice.is_exercise, notice.is_withheld) = (are_exercises, shown.is_none());
     notice.list(&lines);

@@ -1,4 +1,4 @@
-//! Notification channels, and what each reports. Destinations and ceilings come from the configuration alone.
+//! Console pages for channel subscriptions. Destinations and ceilings can only be set in the configuration.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,11 +34,11 @@ struct ListPage {
 struct ChannelPage {
     page: Page,
     channel: ChannelRow,
-    /// Whether the console can change it at all.
+    /// Whether the subscription can be edited in the console.
     is_adjustable: bool,
     watch: Vec<String>,
     form: Fields,
-    /// What has just been done; may be empty.
+    /// The confirmation message for the last action, or empty.
     done: &'static str,
     topics: Vec<(String, String)>,
     severities: Vec<(String, String)>,
@@ -52,7 +52,6 @@ struct ChannelRow {
     /// `None` without clearance, because it also counts notices about TLP:RED.
     backlog: Option<u64>,
     topics: String,
-    /// Which alerts it gets, if not all.
     filter: String,
     changed_by: String,
 }
@@ -121,12 +120,12 @@ async fn act(
     render_with(fields.status(), &ChannelPage { form: fields, ..page })
 }
 
-/// The name is that of a channel, and so needs no escaping.
+/// `name` is a validated channel name, so it needs no escaping.
 fn finish(name: &str, action: &str) -> PageResult {
     Ok(Redirect::to(&format!("/subscriptions/{name}?done={action}")).into_response())
 }
 
-/// The fields have the names of the configuration's keys. The topic `watch` follows from its values.
+/// Form fields are named after the configuration keys. The `watch` topic is implied by a non-empty watch list.
 fn read(form: &mut Fields) -> Subscription {
     let mut topics = BTreeSet::new();
     for name in form.all("subscribe") {

@@ -46,7 +46,7 @@ async fn filters_choose_alerts_and_a_reported_one_is_followed_to_its_end() {
     running.stop().await;
 }
 
-/// Also: a new channel reports no history, and a withdrawal reaches what still waits.
+/// Also checks that a new channel reports no history, and that a withdrawal applies to queued items.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outage_and_a_restart_lose_nothing() {
     let hub = TestGateway::start().await;

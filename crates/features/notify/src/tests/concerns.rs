@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::*;
 
-/// Returns the id of its account.
+/// Creates a constituent and returns its account id.
 fn constituent(hub: &TestGateway, name: &str, rights: &[Right]) -> String {
     hub.account_of(name, AccountKind::Constituent, rights);
     hub.set_assets(name, &[&format!("{name}.example")]);

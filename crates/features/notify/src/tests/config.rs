@@ -22,7 +22,7 @@ fn a_bad_setting_is_named() {
         (WEBHOOK.replace("https", "http"), "`url`: use https"),
         (WEBHOOK.replace("key_file", "#"), "`key_file`: missing; `echo whsec_$(openssl rand -base64 32)`"),
         (with(WEBHOOK, "to = ['duty@cert.example']"), "`to`: applies to mail only"),
-        (with(MAIL, &with("[[notify]]\nname = 'duty'", MAIL)), "`name`: two channels have it"),
+        (with(MAIL, &with("[[notify]]\nname = 'duty'", MAIL)), "`name`: two channels have this name"),
     ] {
         let error = parse(&format!("[[notify]]\nname = 'duty'\n{settings}")).unwrap_err();
         assert!(error.contains(expected) && !error.contains("secret"), "{settings}: {error}");

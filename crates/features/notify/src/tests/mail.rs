@@ -1,4 +1,4 @@
-//! Against aiosmtpd.
+//! Mail tests against aiosmtpd.
 
 use cresset_test_support::smtp::{NEEDS, SmtpServer};
 
@@ -99,7 +99,7 @@ async fn a_self_signed_server_is_pinned_and_gets_the_client_certificate() {
     for security in ["starttls", "tls"] {
         let Some(mut server) = server(&directory, security) else { return };
         let file = |name: &str| directory.path().join(security).join(name);
-        // The authority's own certificate is self-signed, a CA, and for no host name. The former server certificate is the client's.
+        // Serve the self-signed CA certificate, which has no host name. Reuse the old server certificate for the client.
         server.stop();
         for (from, to) in [
             ("server.pem", "client.pem"),

@@ -29,10 +29,10 @@ use tokio_util::sync::CancellationToken;
 use crate::{ChannelConfig, Condition, Conditions, Notifier, Topic};
 
 const DEADLINE: Duration = Duration::from_secs(90);
-/// A status at which the receiver never responds.
+/// A pseudo-status that makes the receiver hang.
 const HANG: u16 = 0;
 
-/// Alerts and channels, running.
+/// A running alert service and notifier.
 struct Running {
     alerts: Arc<Alerts>,
     notifier: Arc<Notifier>,
@@ -85,7 +85,7 @@ impl Running {
 struct Receiver {
     server: TestServer,
     status: Arc<AtomicU16>,
-    /// Each call with the status that it got.
+    /// Each request, with the status that was returned.
     calls: Arc<Mutex<Vec<(u16, HeaderMap, Value)>>>,
     directory: tempfile::TempDir,
 }
@@ -128,7 +128,7 @@ impl Receiver {
         self.status.store(status, Ordering::SeqCst);
     }
 
-    /// The bodies that it accepted, once there are that many.
+    /// Waits for `count` accepted requests and returns their bodies.
     async fn accepted(&self, count: usize) -> Vec<Value> {
         eventually(|| {
             let calls = self.calls.lock();

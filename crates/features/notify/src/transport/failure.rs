@@ -13,13 +13,13 @@ use crate::config::ConfigError;
 /// The longest `Retry-After` that a channel obeys: alerts cannot wait for hours.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 
-/// Its text holds no content, and no path of a URL.
+/// Error messages must not contain object content or URL paths.
 #[derive(Debug, Error)]
 pub(crate) enum Failure {
-    /// The server takes nothing at present.
+    /// The server currently accepts no messages.
     #[error("{0}")]
     Unavailable(String),
-    /// The same, and the server says for how long.
+    /// The server is unavailable and asks for a retry after this delay.
     #[error("{0}")]
     Throttled(String, Duration),
     /// The server works, and rejects this message or recipient.

@@ -25,7 +25,6 @@ use crate::notice::Notice;
 /// For connecting, and for each reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 const SESSION_TIMEOUT: Duration = Duration::from_secs(120);
-/// Longest quote of a server's reply.
 const QUOTE_CHARS_MAX: usize = 200;
 
 pub(crate) struct Mailer {
@@ -55,7 +54,7 @@ impl Mailer {
         self.route.to.iter().map(|mailbox| mailbox.email.to_string()).collect()
     }
 
-    /// One session for each recipient, so that an unknown mailbox keeps the mail from nobody else.
+    /// Uses one SMTP session per recipient, so that an unknown mailbox does not block the others.
     pub(super) async fn send(
         self: &Arc<Self>,
         recipient: &str,
@@ -73,14 +72,17 @@ impl Mailer {
             let mut connection = mailer.connect(&addresses)?;
             match connection.send(message.envelope(), &message.formatted()) {
                 Ok(_) => {
-                    // The server has taken responsibility, whatever it says to QUIT.
+                    // The server has accepted the mail, so its reply to QUIT does not matter.
                     connection.abort();
                     Ok(())
                 }
                 Err(error) if error.status().is_some() => {
                     Err(Failure::Rejected(format!("the mail server rejects mail to {recipient}: {}", quote(&error))))
                 }
-                Err(error) => Err(Failure::Unavailable(format!("the mail server broke off: {}", quote(&error)))),
+                Err(error) => Err(Failure::Unavailable(format!(
+                    "the connection to the mail server was interrupted: {}",
+                    quote(&error)
+                ))),
             }
         });
         let outcome = tokio::time::timeout(SESSION_TIMEOUT, session).await.map_err(|_| OutboundError::Timeout)?;
@@ -132,8 +134,8 @@ impl Mailer {
     }
 }
 
-/// lettre takes no verifier of ours, and its own rejects self-signed certificates. So it checks only the handshake's signature, and
-/// [`Mailer::connect`] authenticates the server before the password or a message is sent.
+/// lettre does not support a custom verifier, and its own rejects self-signed certificates. It therefore checks only the handshake
+/// signature, and [`Mailer::connect`] authenticates the server before the password or a message is sent.
 fn tls(egress: &Egress, host: &str) -> Result<TlsParameters, OutboundError> {
     // Reports unusable files before the first mail.
     egress.tls_config()?;
@@ -153,7 +155,7 @@ fn identity(certificate: &Path, key: &Path) -> Option<Identity> {
     Identity::from_pem(&CertificateDer::from_pem_file(certificate).ok()?, &std::fs::read(key).ok()?).ok()
 }
 
-/// The cause, without lettre's name for its class.
+/// Formats the underlying cause without lettre's error category.
 fn quote(error: &SmtpError) -> String {
     let cause = std::error::Error::source(error).map_or_else(|| error.to_string(), ToString::to_string);
     let code = error.status().map(|code| format!("{code} ")).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The ways in which a notice leaves the hub.
+//! Mail and webhook transports.
 
 mod failure;
 mod mail;
@@ -18,13 +18,12 @@ pub(crate) enum Transport {
     Webhook(Box<Webhook>),
 }
 
-/// Reads the files that channels name, and sends nothing. A running hub does not stop for them: it reports the channel as failing.
+/// Checks the channels' key and certificate files without sending. A running hub only reports such errors as a failing channel.
 pub fn check_files(configs: &[ChannelConfig]) -> Result<(), ConfigError> {
     configs.iter().try_for_each(|config| Transport::open(config).map(drop))
 }
 
 impl Transport {
-    /// Reads keys and certificates.
     pub(crate) fn open(config: &ChannelConfig) -> Result<Self, ConfigError> {
         match config.destination()? {
             Destination::Mail(route) => Mailer::open(config, route).map(Arc::new).map(Self::Mail),
@@ -32,7 +31,7 @@ impl Transport {
         }
     }
 
-    /// Each accepts or rejects a notice by itself.
+    /// The recipients, each of which accepts or rejects a notice independently.
     pub(crate) fn recipients(&self) -> Vec<String> {
         match self {
             Self::Mail(mailer) => mailer.recipients(),

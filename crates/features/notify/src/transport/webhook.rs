@@ -1,4 +1,4 @@
-//! Webhooks: a body that Mattermost shows, signed as the Standard Webhooks specification describes.
+//! Webhooks with a Mattermost-compatible body, signed according to the Standard Webhooks specification.
 
 use std::time::Duration;
 
@@ -39,8 +39,9 @@ impl Webhook {
         })?;
         let file = config.key_file.as_deref().ok_or_else(|| config.error("key_file", "missing"))?;
         let secret = read_secret(file).map_err(|error| config.error("key_file", error))?;
-        let too_short =
-            format!("the key needs {KEY_BYTES_MIN} bytes or more, in base64 after `whsec_`; `{KEY_COMMAND}` makes one");
+        let too_short = format!(
+            "the key needs {KEY_BYTES_MIN} bytes or more, in base64 after `whsec_`; generate one with `{KEY_COMMAND}`"
+        );
         let key = key(&secret).ok_or_else(|| config.error("key_file", too_short))?;
         let path = url.path().strip_prefix('/').unwrap_or_default().to_owned();
         Ok(Self { remote, path, query: url.query().map(str::to_owned), key })
@@ -60,7 +61,7 @@ impl Webhook {
             .body(body);
         let (status, pause) = match self.remote.send(request, RESPONSE_BYTES_MAX).await {
             Ok(response) => (response.status, retry_after(&response.headers)),
-            // The new address usually repeats the secret path.
+            // Do not quote the redirect target, which usually contains the secret path.
             Err(OutboundError::Redirect(_)) => {
                 return Err(Failure::Unavailable("the webhook redirects; put its real address in `url`".to_owned()));
             }
@@ -68,7 +69,7 @@ impl Webhook {
         };
         match status {
             status if status.is_success() => Ok(()),
-            // A web application firewall forbids single messages, such as one that quotes an exploit.
+            // A web application firewall may block individual messages, such as one that quotes an exploit.
             StatusCode::BAD_REQUEST
             | StatusCode::FORBIDDEN
             | StatusCode::PAYLOAD_TOO_LARGE
@@ -86,8 +87,8 @@ impl Webhook {
     }
 }
 
-/// A secret is base64 after `whsec_`, as Standard Webhooks libraries read it. Receivers that have any other secret use its own bytes, and
-/// may compare the whole header, so there is no second signature.
+/// A `whsec_` secret is base64-decoded, as in Standard Webhooks libraries. Any other secret is used as raw bytes. Only one
+/// signature is sent, because receivers may compare the whole header.
 fn key(secret: &str) -> Option<hmac::Key> {
     let bytes = match secret.strip_prefix("whsec_") {
         Some(encoded) => BASE64_NOPAD.decode(encoded.trim_end_matches('=').as_bytes()).ok()?,
@@ -102,8 +103,8 @@ fn signature(key: &hmac::Key, delivery: &str, time: i64, body: &str) -> String {
 
 /// `text` is for people, and `cresset` for programs.
 fn body(notice: &Notice) -> Value {
-    // Markdown, links and mentions have no effect in a code block, and without backticks nothing ends it. Slack's `<!channel>` and
-    // `<url|text>` are replaced even there.
+    // A code block disables Markdown, links and mentions, so replace backticks that could close it. Also replace `<`, because Slack
+    // expands `<!channel>` and `<url|text>` even in code blocks.
     let mut text = notice.body().replace('`', "'").replace('<', "‹");
     if let Some((end, _)) = text.char_indices().nth(TEXT_CHARS_MAX) {
         let id = notice.id.as_deref().unwrap_or_default();
