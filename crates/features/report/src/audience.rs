@@ -1,25 +1,25 @@
-//! Whom a report is for, and so which units it may draw on.
+//! A report's audience, which determines the units that the report may use.
 
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
 
-/// Whom a report is for.
+/// The intended readers of a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Audience {
-    /// The strictest label that it may have. TLP:RED is left out whatever this is.
+    /// The strictest TLP label to include. TLP:RED is always excluded.
     pub ceiling: Tlp,
-    /// Whether it goes to other hubs. It then draws only on what all of them were given.
+    /// Whether the report is for other hubs. It then uses only objects that were released to every hub.
     pub is_shared: bool,
 }
 
-/// What decides whether a unit is in a report.
+/// The parts of a marking that determine whether a report may use a unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Label {
     tlp: Tlp,
     pub(crate) pap: Pap,
-    /// To sharing groups, countries or hubs.
+    /// Whether release is limited to certain sharing groups, countries or hubs.
     is_limited: bool,
     is_anonymous: bool,
-    /// What waits for review, and identifiers of anybody but an attacker.
+    /// Whether the unit is held for review, or identifies someone other than an attacker.
     is_excluded: bool,
     embargo_ends: u64,
 }
@@ -31,10 +31,10 @@ impl Default for Audience {
 }
 
 impl Audience {
-    /// Whether a report for it may draw on a unit. For other hubs the object must also have gone to all of them.
+    /// Whether a report for this audience may use a unit. A shared report also requires that every hub received the object.
     pub(crate) fn admits(self, label: &Label, now: u64) -> bool {
         let highest = if self.is_shared { Tlp::Green } else { Tlp::AmberStrict };
-        // The date and the neighbours of an entry could give its origin away.
+        // An entry's date and neighbours could reveal an anonymous origin.
         let is_withheld = label.is_excluded || (self.is_shared && label.is_anonymous);
         !is_withheld && label.tlp_at(now) <= self.ceiling.min(highest)
     }
@@ -56,7 +56,7 @@ impl Label {
         }
     }
 
-    /// A printed page cannot enforce a sharing group or an embargo, so these make it TLP:AMBER+STRICT, as in other formats that cannot.
+    /// The effective TLP. A printed page cannot enforce a sharing group or embargo, so either raises it to TLP:AMBER+STRICT.
     pub(crate) fn tlp_at(&self, now: u64) -> Tlp {
         if self.is_limited || self.embargo_ends > now { self.tlp.max(Tlp::AmberStrict) } else { self.tlp }
     }

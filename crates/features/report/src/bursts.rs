@@ -1,4 +1,4 @@
-//! Bursts: weeks in which a sector, a hub or a format has far more objects than its earlier weeks make likely.
+//! Detects bursts: weeks in which a sector, hub or format has far more objects than its history predicts.
 //!
 //! Weekly counts vary more than a Poisson distribution allows, so the earlier weeks are fitted with a negative binomial one.
 
@@ -11,30 +11,30 @@ use serde::{Deserialize, Serialize};
 use crate::activity::{Countries, DAY_S, DailyCount, HISTORY_DAYS};
 use crate::selection::{Figure, Selection};
 
-/// Earlier weeks without which no week is judged.
+/// The minimum number of earlier weeks needed to detect a burst.
 pub const HISTORY_WEEKS_MIN: usize = 8;
 const OBJECTS_MIN: u64 = 5;
 const PROBABILITY_MAX: f64 = 0.01;
 const WEEKS: usize = HISTORY_DAYS as usize / 7 + 1;
 
-/// What has bursts.
+/// The dimension in which a burst was detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Series {
     /// The objects that name a sector.
     Sector,
-    /// Those from the hubs of a country.
+    /// The objects from one country's hubs.
     Source,
-    /// Those of a format.
+    /// The objects in one format.
     Format,
 }
 
 /// One unusual week of one series.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Burst {
-    /// What `name` is.
+    /// Whether `name` is a sector, source or format.
     pub series: Series,
-    /// As people write it.
+    /// The display name.
     pub name: String,
     /// The last day of the week, such as `2027-03-01`.
     pub week_ending: String,
@@ -44,19 +44,19 @@ pub struct Burst {
     pub usual: f64,
 }
 
-/// The bursts of some weeks.
+/// The bursts detected in a range of weeks.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Bursts {
     /// Weeks with data before the last one.
     pub history_weeks: usize,
-    /// Weeks that had enough history to be judged. With none, an empty list says nothing.
+    /// The number of weeks with enough history to evaluate. If zero, an empty `found` is inconclusive.
     pub judged_weeks: usize,
-    /// The newest week first, and in it the largest.
+    /// The bursts, by week (newest first) and then by size (largest first).
     pub found: Vec<Burst>,
 }
 
 impl Bursts {
-    /// Judges `weeks` weeks of seven days, of which the last ends with `last_day`. Figures lead to objects within `scope`.
+    /// Evaluates `weeks` seven-day weeks ending on `last_day`. Each count links to its objects within `scope`.
     pub fn find(counts: &[DailyCount], countries: &Countries, last_day: u64, weeks: usize, scope: &Selection) -> Self {
         let mut all = BTreeMap::<(Series, &str), [u64; WEEKS]>::new();
         for count in counts {
@@ -76,7 +76,7 @@ impl Bursts {
             let end = (last_day + 1).saturating_sub(7 * weeks_ago as u64);
             let week = scope.during(end.saturating_sub(7) * DAY_S..end * DAY_S);
             for (&(series, name), weekly) in &all {
-                // A hub's silence before it joined is no history.
+                // Ignore the weeks before a hub joined.
                 let first = if series == Series::Source { oldest(weekly) } else { history_weeks };
                 let Some((&objects, earlier)) = weekly.get(weeks_ago..=first).and_then(<[u64]>::split_first) else {
                     continue;
@@ -95,7 +95,7 @@ impl Bursts {
         Self { history_weeks, judged_weeks, found }
     }
 
-    /// Why the list is empty.
+    /// A sentence that explains why no bursts were found.
     pub fn absence(&self) -> String {
         if self.judged_weeks > 0 {
             return "No sector, source or format had unusually many objects.".to_owned();
@@ -106,7 +106,7 @@ impl Bursts {
 }
 
 impl Burst {
-    /// What has the burst: `Energy sector`, `From Estonia`, `STIX objects`.
+    /// The burst's display label, such as `Energy sector`, `From Estonia` or `STIX objects`.
     pub fn subject(&self) -> String {
         match self.series {
             Series::Sector => format!("{} sector", self.name),
@@ -122,14 +122,14 @@ fn add(weekly: &mut [u64; WEEKS], weeks_ago: usize, objects: u64) {
     }
 }
 
-/// The mean of the earlier weeks, newest first, if a week is a burst.
+/// If `objects` is a burst compared with the `earlier` weeks (newest first), returns their mean.
 fn usual_if_exceeded(objects: u64, earlier: &[u64]) -> Option<f64> {
-    // The oldest week is incomplete, or holds a first import that would mask every burst.
+    // Drop the oldest week: it is incomplete, or contains an initial import that would mask every burst.
     let earlier = earlier.get(..earlier.len().saturating_sub(1).max(HISTORY_WEEKS_MIN))?;
     let weeks = earlier.len() as f64;
     let sum = earlier.iter().sum::<u64>() as f64;
     let variance = earlier.iter().map(|count| (*count as f64 - sum / weeks).powi(2)).sum::<f64>() / (weeks - 1.0);
-    // Half an object (Jeffreys' prior) gives silent weeks a distribution, and the factor allows for the error of the estimated mean.
+    // Adding 0.5 (Jeffreys' prior) handles an all-zero history. The variance factor allows for the error of the estimated mean.
     let mean = (sum + 0.5) / weeks;
     let variance = variance.max(mean) * (1.0 + 1.0 / weeks);
     let is_burst = objects >= OBJECTS_MIN && objects as f64 > mean && tail(objects, mean, variance) < PROBABILITY_MAX;
@@ -140,7 +140,7 @@ fn usual_if_exceeded(objects: u64, earlier: &[u64]) -> Option<f64> {
 fn tail(count: u64, mean: f64, variance: f64) -> f64 {
     let success = mean / variance;
     let size = mean * mean / (variance - mean);
-    // In logarithms: with a large mean, the probability of zero is below the smallest number.
+    // Work in logarithms, because the probability of zero underflows for a large mean.
     let mut logarithm = size * success.ln();
     let mut below = 0.0;
     for value in 0..count {

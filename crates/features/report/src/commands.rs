@@ -20,7 +20,7 @@ use crate::listing::Listing;
 use crate::model::Report;
 use crate::request::{ASSESSMENT_BYTES_MAX, DAYS_MAX, ReportRequest};
 
-/// Between requests to a hub that is counting. The hub itself waits longer before it answers so.
+/// Delay between retries while the hub is still counting. The hub also waits before it reports that it is busy.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The examples that `--help` shows.
@@ -39,10 +39,10 @@ pub struct ReportArguments {
     /// The last day of the period in UTC, such as 2027-03-07 [default: today].
     #[arg(long, value_name = "DATE")]
     until: Option<String>,
-    /// Report on what this account may see [default: what a person of your organisation may].
+    /// Report on the data that this account may see [default: that of a person in your organisation].
     #[arg(long, value_name = "NAME")]
     account: Option<String>,
-    /// Leave out what is marked more strictly: clear, green, amber, amber+strict. TLP:RED is always left out.
+    /// Exclude data above this label: clear, green, amber, amber+strict. TLP:RED is always excluded.
     #[arg(long, value_name = "TLP")]
     max_tlp: Option<String>,
     /// A text file with your assessment; `-` for standard input.
@@ -54,10 +54,10 @@ pub struct ReportArguments {
     /// Write the report as one printable HTML file.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Share the report with other hubs, as a MISP event. It then draws only on what every hub was given.
+    /// Share the report with other hubs, as a MISP event. It then uses only objects that every hub received.
     #[arg(long)]
     publish: bool,
-    /// Write that event and its list of inputs to FILE and FILE.inputs, for `cresset publish` with a plan.
+    /// Write the MISP event to FILE and its list of inputs to FILE.inputs, for `cresset publish` with a plan.
     #[arg(long, value_name = "FILE")]
     event_out: Option<PathBuf>,
     /// Sharing groups by name or id, comma-separated.
@@ -72,18 +72,17 @@ pub struct ReportArguments {
     /// Wait this long before sending (90s, 5m, 24h; 0 for no wait). `cresset publish undo` cancels it.
     #[arg(long, value_name = "DURATION", value_parser = duration::seconds, requires = "publish", conflicts_with = "event_out")]
     hold: Option<u64>,
-    /// Show who would receive it, and send nothing.
+    /// Show who would receive the report, without sending it.
     #[arg(long, requires = "publish", conflicts_with_all = ["hold", "event_out"])]
     dry_run: bool,
-    /// List the objects behind a figure, given its `query` in the JSON.
+    /// List the objects counted in one number of the report, given its `query` from the JSON output.
     #[arg(long, value_name = "QUERY", conflicts_with_all = ["sharing", "days", "until", "max_tlp", "assessment", "label", "out"])]
     objects: Option<String>,
-    /// The page of that list.
+    /// The page of the --objects list to show.
     #[arg(long, value_name = "NUMBER", requires = "objects")]
     page: Option<usize>,
 }
 
-/// What the command prints.
 #[derive(Serialize)]
 struct Printed {
     #[serde(flatten)]
@@ -112,7 +111,7 @@ pub fn run(client: &Client, arguments: &ReportArguments, output: Output) -> Outc
         files::write_private(path, report.html().map_err(|_| CommandError::BadAnswer)?.as_bytes())?;
     }
     if let Some(path) = &arguments.event_out {
-        // The list first: the event must never stand there without it.
+        // Write the input list first, so that the event never exists without it.
         files::write_private(&inputs::list_of(path), report.inputs.to_string().as_bytes())?;
         files::write_private(path, &event(&report)?)?;
     }
@@ -122,7 +121,7 @@ pub fn run(client: &Client, arguments: &ReportArguments, output: Output) -> Outc
     Ok(printed.published.as_ref().map_or(done, publish::exit_code))
 }
 
-/// Asks until the hub has counted, which takes minutes the first time on a large one.
+/// Retries until the hub has finished counting, which can take minutes the first time on a large hub.
 fn once_counted<T: DeserializeOwned>(client: &Client, route: &str, order: &impl Serialize) -> Result<T, CommandError> {
     let mut is_first = true;
     loop {

@@ -1,4 +1,4 @@
-//! What the objects of a period have in common: campaigns and values that cross borders, and exploited vulnerabilities.
+//! Correlates a period's objects to find cross-border campaigns and values, and exploited vulnerabilities.
 //!
 //! Hashes are compared first. Only the objects of the leading entries are opened, which gives the text and confirms the match.
 
@@ -16,32 +16,29 @@ use crate::inputs::{Opened, Opener, Used};
 use crate::model::{Campaign, Overlap, Section, Spread, Vulnerability};
 use crate::selection::Selection;
 
-/// Entries of each section.
 const LISTED_MAX: usize = 10;
 const VULNERABILITIES_MAX: usize = 20;
-/// Objects and values that an entry names.
+/// Maximum number of example objects and values per entry.
 const EXAMPLES_MAX: usize = 3;
-/// Candidates of each kind that are kept. Sets of objects need far more than are listed, because their values may all be benign.
+/// Maximum candidates kept per kind. Far more than are listed, because a candidate is dropped if all its values are benign.
 const CANDIDATES_MAX: usize = 500;
 
 /// More countries first, then more objects; then a hash, so that the order is total.
 type Rank = (Reverse<usize>, Reverse<usize>, u64);
 
-/// Some objects, by their place in the count, and the keys that they and no others have.
+/// A set of objects (by index in the snapshot), and the keys shared by exactly this set.
 struct Candidate {
     objects: Vec<u32>,
     keys: Vec<Key>,
 }
 
-/// The leading candidates of one kind.
 #[derive(Default)]
 struct Ranking {
     leading: BTreeMap<Rank, Candidate>,
-    /// The last part of the rank of every candidate.
+    /// The identity hash of every candidate, including those not kept.
     all: HashSet<u64>,
 }
 
-/// The comparison of the objects of a period.
 pub(crate) struct Comparison<'a> {
     opener: &'a Opener<'a>,
     counted: &'a Counted,
@@ -65,7 +62,7 @@ impl Ranking {
         }
     }
 
-    /// The first entries that `confirm` makes. The total includes the candidates that were not examined.
+    /// Returns the first `limit` entries that `confirm` accepts. The total includes unexamined candidates.
     fn section<T>(
         &self,
         limit: usize,
@@ -86,7 +83,7 @@ impl Ranking {
 }
 
 impl<'a> Comparison<'a> {
-    /// Compares the objects of a period. `is_exploited` is asked once about each CVE id.
+    /// Compares the objects of a period. `is_exploited` is called once per CVE id.
     pub(crate) fn of(
         opener: &'a Opener<'a>,
         counted: &'a Counted,
@@ -99,7 +96,7 @@ impl<'a> Comparison<'a> {
             let objects = &counted.holders(postings, &places, period.audience, opener.now);
             let Some(key) = postings.first().filter(|_| !objects.is_empty()).map(|it| it.term.key()) else { continue };
             let countries = || countries_of(opener, counted, objects).len();
-            // Not of their places, which depend on objects that the audience may not have.
+            // Hash the objects' ids, because their indices depend on objects that the audience may not see.
             let identity =
                 || hash(&Vec::from_iter(objects.iter().filter_map(|it| Some(counted.live.get(*it as usize)?.id))));
             let crossing = || (objects.len() > 1).then(countries).filter(|countries| *countries > 1);
@@ -147,7 +144,7 @@ impl<'a> Comparison<'a> {
         })
     }
 
-    /// `remark` says what the catalogues know of a CVE id.
+    /// `remark` returns the catalogue description of a CVE id.
     pub(crate) fn vulnerabilities(
         &self,
         used: &mut Used,

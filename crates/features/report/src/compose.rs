@@ -1,4 +1,4 @@
-//! Puts a report together from a finished count.
+//! Builds a report from an activity snapshot.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -21,7 +21,6 @@ use crate::request::Scope;
 use crate::selection::Selection;
 use crate::warnings::open_warnings;
 
-/// Entries that are listed.
 const WARNINGS_MAX: usize = 25;
 const WITHDRAWALS_MAX: usize = 10;
 const NEWLY_EXPLOITED_MAX: usize = 10;
@@ -30,11 +29,11 @@ const NEWLY_EXPLOITED_MAX: usize = 10;
 struct Periods<'c> {
     counts: &'c [DailyCount],
     first_day: u64,
-    /// Whether the earlier one is counted in full.
+    /// Whether the preceding period has complete data for comparison.
     compares: bool,
 }
 
-/// The report, without the address of a console. It blocks.
+/// Builds the report, leaving the console address unset. Blocking.
 pub(crate) fn compose(
     opener: &Opener<'_>,
     alerts: &Alerts,
@@ -54,7 +53,7 @@ pub(crate) fn compose(
     let counts = history.get(recent..).unwrap_or_default();
     let periods = Periods { counts, first_day, compares: first_day + HISTORY_DAYS >= now / DAY_S + days };
     let mut used = Used::new(label, now);
-    // Whether a week is a burst depends on all earlier ones.
+    // Burst detection uses all earlier weeks, so their labels affect the report's label.
     let drawn_on = if bursts.judged_weeks > 0 { history.as_slice() } else { counts };
     drawn_on.iter().for_each(|count| used.count(count.tlp, count.pap));
 
@@ -72,7 +71,10 @@ pub(crate) fn compose(
     let classes = counted.classes_on(first_day..last_day + 1);
     let lacking = classes.filter(|(_, class, _)| class.lacks_terms && class.seen(Some(audience), now).is_some());
     let lacking = lacking.map(|(day, ..)| day).max().map(|day| {
-        format!("There were too many values to compare all: some of those up to {} were left out.", text::date(day))
+        format!(
+            "There were too many values to compare, so some values from {} or earlier were left out.",
+            text::date(day)
+        )
     });
     let outdated = catalogue.warning(UnixSeconds(now)).filter(|_| catalogue.is_loaded()).map(text::sentence);
     let mut daily: BTreeMap<u64, u64> = (first_day..=last_day).map(|day| (day, 0)).collect();
@@ -122,7 +124,7 @@ impl Periods<'_> {
         Row { name: name.to_owned(), figure: selection.figure(sum(true)), before: self.compares.then(|| sum(false)) }
     }
 
-    /// The objects under each key, the most first.
+    /// Counts objects per key, in descending order.
     fn ranking<K: Ord, I: IntoIterator<Item = K>>(
         &self,
         keys: impl Fn(&DailyCount) -> I,
@@ -171,7 +173,7 @@ fn warnings(opener: &Opener<'_>, alerts: &Alerts, used: &mut Used) -> Result<Sec
     Ok(section)
 }
 
-/// Their number, and the latest.
+/// Returns the number of withdrawals and the most recent ones.
 fn withdrawals(
     opener: &Opener<'_>,
     counted: &Counted,
@@ -187,7 +189,7 @@ fn withdrawals(
             continue;
         }
         let class = opener.context.withdrawals.class_of(&fact.uuid)?;
-        // The other classes ask holders to destroy the content, and other hubs must not be sent again what its owner withdrew.
+        // Other withdrawal classes require destroying the content, and withdrawn content must not be resent to other hubs.
         let has_title = class == Some(Class::Error) && !opener.audience.is_shared;
         let opened = if has_title { opener.open_withdrawn(&fact.uuid)? } else { None };
         let country = opener.countries.get(fact.source.hub).map(str::to_owned);
@@ -201,7 +203,7 @@ fn withdrawals(
     Ok((total, latest))
 }
 
-/// `Ivanti Connect Secure, listed since 2027-03-01, used by ransomware`.
+/// Formats a description such as `Ivanti Connect Secure, listed since 2027-03-01, used by ransomware`.
 fn remark(known: &exploited::Vulnerability) -> String {
     let product = [known.vendor.as_deref(), known.product.as_deref()].into_iter().flatten();
     let product = Some(product.collect::<Vec<_>>().join(" ")).filter(|product| !product.is_empty());

@@ -17,16 +17,14 @@ use crate::request::{REQUEST_BYTES_MAX as REPORT_BYTES_MAX, ReportRequest};
 use crate::selection::Selection;
 use crate::service::{COUNT_WAIT, Reports};
 
-/// Answers with a [`Report`].
 pub(crate) const REPORT_ROUTE: &str = "/v1/report";
-/// Answers with a [`Listing`].
 pub(crate) const OBJECTS_ROUTE: &str = "/v1/report/objects";
 
 /// `POST /v1/report`
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ReportOrder {
-    /// The name or id of the account to read as; a person of the own organisation if absent.
+    /// Name or id of the account to read as. Defaults to a person in the hub's own organisation.
     pub(crate) account: Option<String>,
     pub(crate) report: ReportRequest,
 }
@@ -35,11 +33,11 @@ pub(crate) struct ReportOrder {
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ObjectsOrder {
-    /// As for the report.
+    /// Name or id of the account to read as.
     pub(crate) account: Option<String>,
-    /// That of a figure.
+    /// The `query` of one of the report's counts.
     pub(crate) query: String,
-    /// From 1.
+    /// The page number, starting at 1.
     pub(crate) page: usize,
 }
 

@@ -10,8 +10,8 @@ use crate::activity::fact::REPORT_TAG;
 use crate::model::{Named, Report, Row, Spread};
 
 impl Report {
-    /// The event, with `now` as its version; `None` unless the report was made for other hubs. Publish it as derived from
-    /// [`Self::inputs`]. The same report always has the same UUID, so that sending it twice makes one object.
+    /// Returns the MISP event with version `now`, or `None` unless the report is for other hubs. Publish it as derived from
+    /// [`Self::inputs`]. The UUID depends on the content, so sending a report twice creates one object.
     pub fn event(&self, now: u64) -> Option<Vec<u8>> {
         let content = self.shared.then(|| self.markdown())?;
         let timestamp = now.to_string();
@@ -44,8 +44,8 @@ impl Report {
         Some(document.to_string().into_bytes())
     }
 
-    /// It has no label in its text, which would be read as a sign of restriction, and no values: a recipient has them in the objects
-    /// that are named, each with its own role and marking.
+    /// The text omits the TLP label, which the detectors would treat as a restriction. It also omits indicator values: recipients
+    /// have them in the referenced objects, with their proper roles and markings.
     fn markdown(&self) -> String {
         let mut out = format!("# {}\n", self.title());
         let mut section = |heading: &str, lines: Vec<String>, absence: &str| {
@@ -113,7 +113,7 @@ fn spread(spread: &Spread) -> String {
     format!("{} from {}{examples}", text::counted(spread.objects.count, "object"), spread.sources())
 }
 
-/// Others' text stays text: it makes no link, image or markup.
+/// Escapes Markdown, so that untrusted text cannot create links, images or markup.
 fn escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {

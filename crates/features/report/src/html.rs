@@ -1,4 +1,4 @@
-//! The report as HTML: the sections, which the console also shows, and the file around them.
+//! Renders the report as HTML: sections for the console, and a standalone file that wraps them.
 
 use askama::Template;
 use askama::filters::HtmlSafe;
@@ -11,7 +11,7 @@ use cresset_ui::text;
 use crate::model::{Named, Report, Row, Warning};
 use crate::selection::Figure;
 
-/// The console's page for the objects of a figure.
+/// The console page that lists the objects behind a count.
 pub const OBJECTS_PATH: &str = "/situation/objects";
 const STYLES: &str = concat!(include_str!("../assets/file.css"), include_str!("../assets/report.css"));
 
@@ -20,7 +20,7 @@ const STYLES: &str = concat!(include_str!("../assets/file.css"), include_str!(".
 #[template(path = "sections.html")]
 pub struct Sections {
     report: Report,
-    /// What the paths of links follow; `None` for no links.
+    /// The base URL of links, or `None` to omit links.
     base: Option<String>,
 }
 
@@ -33,14 +33,14 @@ struct File<'r> {
 }
 
 impl Report {
-    /// One file that needs no other, and no scripts.
+    /// Renders a self-contained HTML file without scripts.
     pub fn html(&self) -> Result<String, ServiceError> {
         let base = self.console.as_ref().map(|url| url.trim_end_matches('/').to_owned());
         let sections = Sections { report: self.clone(), base };
         File { report: self, sections, styles: STYLES }.render().map_err(ServiceError::internal)
     }
 
-    /// Its sections for a page of the console.
+    /// Converts the report into sections for a console page.
     pub fn into_sections(self) -> Sections {
         Sections { report: self, base: Some(String::new()) }
     }
@@ -57,7 +57,6 @@ impl Sections {
         self.base.as_ref().map(|base| format!("{base}/{section}/{}", object.uuid))
     }
 
-    /// The assessment's paragraphs, with their line breaks.
     fn paragraphs(&self) -> Vec<String> {
         let lines = |paragraph: &str| paragraph.lines().map(|line| clean(&line.replace('\t', " "))).collect::<Vec<_>>();
         let paragraphs = self.report.assessment.split("\n\n").map(str::trim).filter(|text| !text.is_empty());

@@ -1,4 +1,4 @@
-//! Opens the objects that a report names, without the units that its audience may not have, and notes what they ask of its marking.
+//! Opens the objects that a report cites, filters them for its audience, and accumulates the report's marking.
 
 use std::collections::BTreeSet;
 
@@ -19,10 +19,10 @@ use crate::activity::Countries;
 use crate::audience::{Audience, Label};
 use crate::model::Named;
 
-/// In place of a title that an object lacks, or that the report may not show.
+/// The placeholder for a missing or withheld title.
 pub(crate) const UNTITLED: &str = "Title not shown";
 
-/// The only way from a report to the content of an object.
+/// Opens objects for a report. Reports must not access object content in any other way.
 pub(crate) struct Opener<'a> {
     pub(crate) context: &'a GatewayContext,
     pub(crate) reader: Reader<'a>,
@@ -31,7 +31,7 @@ pub(crate) struct Opener<'a> {
     pub(crate) now: u64,
 }
 
-/// What an audience may have of an object.
+/// The part of an object that the audience may see.
 pub(crate) struct Opened<'a> {
     pub(crate) view: VerifiedView,
     pub(crate) schema: &'a dyn Schema,
@@ -39,7 +39,7 @@ pub(crate) struct Opened<'a> {
     input: Option<Input>,
 }
 
-/// What a report has drawn on so far.
+/// The combined labels, conditions and inputs of everything that a report has used so far.
 pub(crate) struct Used {
     pub(crate) tlp: Tlp,
     pub(crate) pap: Pap,
@@ -50,12 +50,11 @@ pub(crate) struct Used {
 }
 
 impl<'a> Opener<'a> {
-    /// The current version; `None` if the audience may not have it, whatever an earlier count said.
+    /// Opens the current version, or returns `None` if the audience may not see it. Access is rechecked, as counts may be stale.
     pub(crate) fn open(&self, uuid: &ObjectUuid) -> Result<Option<Opened<'a>>, ServiceError> {
         self.reader.get(uuid)?.map_or(Ok(None), |authorised| self.admit(authorised))
     }
 
-    /// The last version of a withdrawn object.
     pub(crate) fn open_withdrawn(&self, uuid: &ObjectUuid) -> Result<Option<Opened<'a>>, ServiceError> {
         let Some(handle) = self.reader.versions(uuid)?.pop() else { return Ok(None) };
         self.reader.open_superseded(&handle)?.map_or(Ok(None), |authorised| self.admit(authorised))
@@ -90,24 +89,24 @@ impl Used {
         Self { tlp, pap: Pap::Clear, inputs: Inputs::default(), conditions: BTreeSet::new(), destroy_by: None, now }
     }
 
-    /// Notes that something with these labels was counted.
+    /// Raises the report's labels to at least `tlp` and `pap`.
     pub(crate) fn count(&mut self, tlp: Tlp, pap: Pap) {
         (self.tlp, self.pap) = (self.tlp.max(tlp), self.pap.max(pap));
     }
 
-    /// The same for all that was opened of an object.
+    /// Raises the report's labels to cover every opened unit of an object.
     pub(crate) fn count_all(&mut self, opened: &Opened<'_>) {
         for marking in opened.view.units().markings() {
             self.count(Label::of(marking).tlp_at(self.now), marking.pap);
         }
     }
 
-    /// Notes that the report names an object, or quotes from it.
+    /// Records that the report cites or quotes an object.
     pub(crate) fn name(&mut self, opened: &Opened<'_>) -> Named {
         self.count_all(opened);
         for marking in opened.view.units().markings().collect::<BTreeSet<_>>() {
             self.destroy_by = self.destroy_by.into_iter().chain(marking.destroy_by).min();
-            // Advisories have a copyright notice in the place of a licence, which asks nothing of a report that names them.
+            // Skip the copyright notices that advisories have in place of a licence. They do not restrict citing.
             let licences = marking.licences.iter().filter(|licence| !licence.contains(char::is_whitespace));
             let purposes = marking.purposes.iter().filter(|purpose| *purpose != MATCHABLE_PURPOSE);
             let terms = (purposes.map(|term| ("purpose", term)))
@@ -119,7 +118,7 @@ impl Used {
         opened.named.clone()
     }
 
-    /// Each as the predicate and the value of its tag.
+    /// Returns each condition as a tag predicate and value.
     pub(crate) fn conditions(&self) -> BTreeSet<(String, String)> {
         let destroy_by = self.destroy_by.map(|limit| ("destroy-by".to_owned(), time(limit.0)));
         self.conditions.iter().cloned().chain(destroy_by).collect()

@@ -1,7 +1,7 @@
 //! Counts of what was shared, bursts and the situation report.
 //!
-//! [`activity`] keeps a few numbers about each recent object that a kind of viewer sees. A [`Report`] sums them for an [`Audience`], and
-//! opens only the objects that it names. Each of its figures has a [`Selection`], which lists the objects that it counts.
+//! [`activity`] keeps statistics about each recent object, per kind of viewer. A [`Report`] aggregates them for an [`Audience`],
+//! and opens only the objects that it cites. Each count in a report has a [`Selection`] that lists the counted objects.
 //!
 //! The crate is internal to the node: its API may change in any release.
 

@@ -1,4 +1,4 @@
-//! One page of the objects behind a figure.
+//! Paginated lists of the objects behind a count in the report.
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::Reader;
@@ -18,13 +18,13 @@ pub const PAGE_SIZE: usize = 50;
 /// A page of selected objects.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Listing {
-    /// The objects on all pages.
+    /// The number of objects on all pages.
     pub total: usize,
-    /// Their indicators for detection.
+    /// The number of detection indicators on all pages.
     pub indicators: u64,
-    /// From 1.
+    /// The page number, starting at 1.
     pub page: usize,
-    /// At least 1.
+    /// The number of pages, at least 1.
     pub pages: usize,
     /// Newest first.
     pub objects: Vec<ListedObject>,
@@ -33,14 +33,14 @@ pub struct Listing {
 /// An object in a list.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ListedObject {
-    /// Hyphenated.
+    /// The hyphenated UUID.
     pub uuid: String,
-    /// `None` if it has none, if policy withholds it, or if the object was withdrawn for another reason than an error.
+    /// `None` if the title is missing or withheld, or if the object was withdrawn for a reason other than an error.
     pub title: Option<String>,
-    /// The strictest of what the reader sees.
+    /// The strictest TLP label of the visible units.
     #[serde(with = "tlp_label")]
     pub tlp: Tlp,
-    /// Of the hub that shared it; `None` if that is not named.
+    /// The country of the sharing hub, or `None` if it is anonymous.
     pub country: Option<String>,
     /// Its origin if it came by transfer, such as `FI in north`. `country` is then that of the importing hub.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -49,14 +49,14 @@ pub struct ListedObject {
     pub format: String,
     /// When it arrived, or was withdrawn, in POSIX seconds.
     pub time: u64,
-    /// Its indicators for detection.
+    /// The number of detection indicators.
     pub indicators: u32,
     /// The class of its withdrawal.
     pub withdrawal: Option<String>,
 }
 
 impl Listing {
-    /// Pages count from 1, and one beyond the last is empty. It blocks.
+    /// Builds one page. Pages start at 1, and pages beyond the last are empty. Blocking.
     pub fn of(
         context: &GatewayContext,
         reader: &Reader<'_>,

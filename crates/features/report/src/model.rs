@@ -12,92 +12,92 @@ use serde::{Deserialize, Serialize};
 use crate::bursts::Bursts;
 use crate::selection::Figure;
 
-/// The situation in a period. Days are dates in UTC, countries are two letters, and texts of others are cleaned for display.
+/// A situation report for a period. Days are UTC dates, countries are two-letter codes, and untrusted text is sanitised.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Report {
-    /// The country of the hub that made it.
+    /// The country of the reporting hub.
     pub country: String,
-    /// The domain of that hub.
+    /// The domain of the reporting hub.
     pub hub: String,
-    /// The address of its console, under which the objects of each figure are listed.
+    /// The console's base URL, for links from counts to their objects.
     pub console: Option<String>,
     /// The first day of the period.
     pub first_day: String,
-    /// The last one.
+    /// The last day of the period.
     pub last_day: String,
-    /// Their number.
+    /// The length of the period in days.
     pub days: u64,
-    /// Whether it draws only on what every hub was given.
+    /// Whether the report uses only objects that every hub received.
     pub shared: bool,
-    /// The strictest of all that it draws on.
+    /// The strictest TLP label of all data used.
     #[serde(with = "tlp_label")]
     pub tlp: Tlp,
-    /// The same for PAP.
+    /// The strictest PAP label of all data used.
     pub pap: String,
-    /// The conditions of the objects that it names, such as a purpose or the earliest destroy-by time: each a name and a value.
+    /// Handling conditions of the cited objects as (name, value), such as a purpose or the earliest destroy-by time.
     pub conditions: BTreeSet<(String, String)>,
-    /// What a person wrote; it may be empty.
+    /// The analyst's assessment. May be empty.
     pub assessment: String,
     /// The objects that arrived.
     pub objects: Row,
-    /// Their indicators for detection.
+    /// The number of detection indicators in those objects.
     pub indicators: Row,
     /// The objects of each day.
     pub daily: Vec<Row>,
-    /// Those that are open when the report is made, the most severe first.
+    /// The alerts that are open when the report is made, most severe first.
     pub warnings: Section<Warning>,
-    /// In the whole weeks that end with the period.
+    /// Bursts in the full weeks that end with the period.
     pub bursts: Bursts,
-    /// The objects that name each sector, the most first.
+    /// Object counts per sector, in descending order.
     pub sectors: Vec<Row>,
-    /// The objects from each country, the most first.
+    /// Object counts per country, in descending order.
     pub sources: Vec<Row>,
     /// Actors, malware and campaigns that the hubs of several countries name.
     pub campaigns: Section<Campaign>,
     /// Sets of objects from several countries that have values in common.
     pub overlaps: Section<Overlap>,
-    /// The vulnerabilities in the period's objects that are known to be exploited; `None` if the hub has no catalogue of those.
+    /// Known exploited vulnerabilities in the period's objects, or `None` if the hub has no catalogue.
     pub vulnerabilities: Option<Section<Vulnerability>>,
-    /// What the catalogues added in the period, whether or not an object names it.
+    /// Vulnerabilities added to the catalogues in the period, whether or not an object mentions them.
     pub newly_exploited: Section<String>,
     /// The number of withdrawn objects.
     pub withdrawn: Figure,
-    /// The latest of them.
+    /// The most recent withdrawals.
     pub withdrawals: Vec<Withdrawal>,
-    /// Where it is incomplete.
+    /// Notes on incomplete data.
     pub notes: Vec<String>,
-    /// The objects that it names or quotes, other than withdrawn ones.
+    /// The objects that the report cites or quotes, except withdrawn ones.
     pub inputs: Inputs,
 }
 
-/// The beginning of a list.
+/// A list that may be truncated.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Section<T> {
     /// The first entries.
     pub entries: Vec<T>,
-    /// How many there are.
+    /// The number of entries before truncation.
     pub total: usize,
 }
 
-/// A named figure.
+/// A labelled count.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Row {
-    /// As people write it.
+    /// The display name.
     pub name: String,
-    /// In the period.
+    /// The count for the period.
     pub figure: Figure,
-    /// In as many days before it; `None` if those are not counted.
+    /// The count for the preceding period of equal length, if available.
     pub before: Option<u64>,
 }
 
-/// An object that the report names.
+/// An object that the report cites.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Named {
-    /// Hyphenated.
+    /// The hyphenated UUID.
     pub uuid: String,
-    /// A placeholder if it has none that the report may show.
+    /// The title, or a placeholder if it is missing or withheld.
     pub title: String,
-    /// Of its hub; `None` if that is not named.
+    /// The country of the sharing hub, or `None` if it is anonymous.
     pub country: Option<String>,
 }
 
@@ -106,7 +106,7 @@ pub struct Named {
 pub struct Warning {
     /// The alert.
     pub object: Named,
-    /// As its sender rates it.
+    /// The severity assigned by the sender.
     pub severity: Severity,
     /// When its current version arrived.
     pub day: String,
@@ -116,34 +116,34 @@ pub struct Warning {
     pub sectors: Vec<String>,
 }
 
-/// The objects of the period that have something in common.
+/// The countries and objects in which a campaign, value or vulnerability occurs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Spread {
-    /// Whose hubs shared them.
+    /// The countries whose hubs shared the objects.
     pub countries: Vec<String>,
-    /// How many they are.
+    /// The number of objects.
     pub objects: Figure,
-    /// The newest of a few countries.
+    /// The newest object from each of a few countries.
     pub examples: Vec<Named>,
 }
 
-/// A name that crosses borders.
+/// An actor, malware family or campaign that several countries report.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Campaign {
     /// `actor`, `malware` or `campaign`.
     pub kind: String,
-    /// As one of the objects spells it.
+    /// The name as spelled in one of the objects.
     pub name: String,
-    /// Who names it.
+    /// The countries and objects that mention the name.
     pub spread: Spread,
 }
 
-/// Values that cross borders in the same objects.
+/// Values shared by one set of objects from several countries.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Overlap {
-    /// Not defanged. Benign ones are left out.
+    /// The values, not defanged. Benign values are excluded.
     pub values: Section<String>,
-    /// Who reports them.
+    /// The countries and objects that report the values.
     pub spread: Spread,
 }
 
@@ -152,35 +152,35 @@ pub struct Overlap {
 pub struct Vulnerability {
     /// Its CVE id.
     pub id: String,
-    /// What the catalogues say about it.
+    /// The description from the catalogues.
     pub remark: String,
-    /// Who names it.
+    /// The countries and objects that mention the vulnerability.
     pub spread: Spread,
 }
 
 /// An object that its owner withdrew.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Withdrawal {
-    /// It has its title only if it was withdrawn as an error, and the report is not for other hubs.
+    /// The object. Its title is shown only if it was withdrawn as an error and the report is not for other hubs.
     pub object: Named,
-    /// When.
+    /// The date of the withdrawal.
     pub day: String,
-    /// Why: the class of the withdrawal.
+    /// The withdrawal class.
     pub class: String,
 }
 
 impl Report {
-    /// `Situation report, 2027-03-01 to 2027-03-07`.
+    /// The title, such as `Situation report, 2027-03-01 to 2027-03-07`.
     pub fn title(&self) -> String {
         format!("Situation report, {} to {}", self.first_day, self.last_day)
     }
 
-    /// `National cyber hub of Austria`.
+    /// The author, such as `National cyber hub of Austria`.
     pub fn author(&self) -> String {
         format!("National cyber hub of {}", text::country(&self.country))
     }
 
-    /// Its findings in a few sentences.
+    /// Summarises the report in a few sentences.
     pub fn summary(&self) -> Vec<String> {
         let objects = self.objects.figure.count;
         let countries = self.sources.len();
@@ -221,21 +221,21 @@ impl Report {
 }
 
 impl<T> Section<T> {
-    /// Entries that are not listed.
+    /// The number of omitted entries.
     pub fn rest(&self) -> usize {
         self.total.saturating_sub(self.entries.len())
     }
 }
 
 impl Row {
-    /// `+12%`; a dash if there is nothing to compare with.
+    /// The change from the preceding period, such as `+12%`, or a dash if there is none to compare with.
     pub fn change(&self) -> String {
         text::change(self.figure.count, self.before.unwrap_or(0))
     }
 }
 
 impl Named {
-    /// The name of its hub's country.
+    /// The name of the sharing hub's country.
     pub fn source(&self) -> String {
         text::source(self.country.as_deref())
     }
@@ -250,7 +250,7 @@ impl Warning {
 }
 
 impl Spread {
-    /// Its countries by name.
+    /// The comma-separated country names.
     pub fn sources(&self) -> String {
         let names: Vec<String> = self.countries.iter().map(text::country).collect();
         if names.is_empty() { text::source(None) } else { names.join(", ") }

@@ -1,4 +1,4 @@
-//! What somebody asks of a report, and its checks.
+//! Report requests and their validation.
 
 use cresset_hub::error::ServiceError;
 use cresset_protocol::object::marking::Tlp;
@@ -16,32 +16,31 @@ pub const ASSESSMENT_BYTES_MAX: usize = 64 << 10;
 /// The longest request as JSON, in which a character may take six bytes.
 pub const REQUEST_BYTES_MAX: usize = 8 * ASSESSMENT_BYTES_MAX;
 
-/// What a report is to cover.
+/// The parameters of a report.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ReportRequest {
-    /// The length of the period, from 1 to 90; 7 by default.
+    /// The length of the period in days, from 1 to 90; 7 by default.
     pub days: u64,
-    /// Its last day in UTC, such as `2027-03-07`; today by default.
+    /// The last day of the period in UTC, such as `2027-03-07`; today by default.
     pub until: Option<String>,
-    /// Leave out what is marked more strictly: `clear`, `green`, `amber` or `amber+strict`.
+    /// Exclude data above this label: `clear`, `green`, `amber` or `amber+strict`.
     pub max_tlp: Option<String>,
-    /// Draw only on what every hub was given.
+    /// Use only objects that every hub received.
     pub shared: bool,
     /// A person's assessment, as plain text.
     pub assessment: String,
-    /// The TLP of the assessment; `green` by default, or `clear` under that ceiling.
+    /// The TLP of the assessment; `green` by default, or `clear` if `max_tlp` is `clear`.
     pub label: Option<String>,
 }
 
-/// A request that is valid.
 pub(crate) struct Scope {
     /// Days since 1970.
     pub(crate) first_day: u64,
     pub(crate) last_day: u64,
     pub(crate) audience: Audience,
     pub(crate) assessment: String,
-    /// The report is marked at least so.
+    /// The minimum TLP label of the report.
     pub(crate) label: Tlp,
 }
 
@@ -60,7 +59,7 @@ impl ReportRequest {
         let last_day = self.until.as_deref().map_or(Ok(today), day)?;
         let first_day = (last_day + 1).saturating_sub(self.days);
         if last_day > today || first_day + HISTORY_DAYS < today {
-            return Err(ServiceError::usage(format!("the period must lie within the last {HISTORY_DAYS} days")));
+            return Err(ServiceError::usage(format!("the period must be within the last {HISTORY_DAYS} days")));
         }
         if self.assessment.len() > ASSESSMENT_BYTES_MAX {
             return Err(ServiceError::usage(format!("the assessment is longer than {ASSESSMENT_BYTES_MAX} bytes"))
@@ -70,7 +69,7 @@ impl ReportRequest {
         let ceiling = self.max_tlp.as_deref().map_or(Ok(Tlp::AmberStrict), tlp)?;
         let unstated = if assessment.is_empty() { Tlp::Clear } else { Tlp::Green.min(ceiling) };
         let label = self.label.as_deref().map_or(Ok(unstated), tlp)?;
-        // The file is read by its marking, whatever the text says further down.
+        // Readers rely on the report's label, so raise it to any TLP label stated in the assessment.
         let label = cresset_interop::signs::in_text(&assessment).tlp.map_or(label, |stated| label.max(stated));
         if label > ceiling {
             return Err(ServiceError::usage(format!(
@@ -91,6 +90,6 @@ fn day(text: &str) -> Result<u64, ServiceError> {
 
 fn tlp(text: &str) -> Result<Tlp, ServiceError> {
     parse_tlp(text).filter(|tlp| *tlp != Tlp::Red).ok_or_else(|| {
-        ServiceError::usage("a report cannot have this TLP").hint("use clear, green, amber or amber+strict")
+        ServiceError::usage("invalid TLP label for a report").hint("use clear, green, amber or amber+strict")
     })
 }

@@ -35,7 +35,7 @@ struct Paging {
 }
 
 impl Reports {
-    /// The description of its routes, without a running hub.
+    /// Returns the OpenAPI description of the routes. Needs no running hub.
     pub fn describe() -> OpenApi {
         router().into_openapi()
     }
@@ -73,7 +73,7 @@ fn router() -> OpenApiRouter<Arc<Reports>> {
 
 /// The situation report, on what the account may see.
 ///
-/// While the hub counts for the first time, the status is 503: try again.
+/// Returns 503 until the hub has finished its first count. Retry later.
 #[utoipa::path(method(get, post), path = "/report", tag = "Report", request_body = ReportRequest,
     responses((status = 200, description = "Each figure has its `count`, and the `query` that lists its objects.", body = Object))
 )]
@@ -83,7 +83,7 @@ async fn as_json(State(reports): Service, caller: Caller, query: Asked<ReportReq
 
 /// The situation report as one printable file.
 #[utoipa::path(method(get, post), path = "/report.html", tag = "Report", request_body = ReportRequest,
-    responses((status = 200, description = "It needs no other file.", body = String, content_type = "text/html"))
+    responses((status = 200, description = "A self-contained HTML file.", body = String, content_type = "text/html"))
 )]
 async fn as_html(State(reports): Service, caller: Caller, query: Asked<ReportRequest>, body: Body) -> Reply {
     Ok(Html(report(&reports, &caller, query, body).await?.html()?).into_response())
@@ -93,7 +93,7 @@ async fn as_html(State(reports): Service, caller: Caller, query: Asked<ReportReq
 ///
 /// Send the figure's `query` as the query string.
 #[utoipa::path(get, path = "/report/objects", tag = "Report",
-    params(("page" = Option<u64>, Query, description = "From 1. A page has 50 objects, the newest first.")),
+    params(("page" = Option<u64>, Query, description = "The page number, starting at 1. A page has 50 objects, newest first.")),
     responses((status = 200, description = "`total`, `pages` and `objects`.", body = Object))
 )]
 async fn objects(State(reports): Service, caller: Caller, RawQuery(query): RawQuery, paging: Asked<Paging>) -> Reply {
@@ -112,7 +112,7 @@ async fn report(
     let invalid = |error| HttpError::bad_request(format!("The request is invalid: {error}."));
     let request = if body.is_empty() { asked(query)? } else { serde_json::from_slice(&body).map_err(invalid)? };
     let report = reports.report(caller.principal(), &request, COUNT_WAIT).await?;
-    // Nobody else can sign in to the console, or needs to know where it is.
+    // Only staff can sign in to the console, so hide its address from other callers.
     let is_staff = matches!(caller.kind, ClientKind::Person | ClientKind::Organisation);
     Ok(if is_staff { report } else { Report { console: None, ..report } })
 }

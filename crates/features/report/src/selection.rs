@@ -1,4 +1,4 @@
-//! The objects behind a figure, written as a query string.
+//! Filters that select the objects behind a count, and their encoding as query strings.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,12 +15,12 @@ use crate::activity::term::Key;
 use crate::activity::{Counted, Countries, Entry};
 use crate::audience::Audience;
 
-/// Stands for the country of a hub that is not named.
+/// The country placeholder for anonymous hubs.
 const UNNAMED: &str = "none";
-/// Names in one list of a query: more than there are countries in a consortium.
+/// Maximum length of a list parameter, above the number of countries in any consortium.
 const NAMES_MAX: usize = 64;
 
-/// A number, and what it counts.
+/// A count, with the query that lists the counted objects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Figure {
     /// The number.
@@ -29,16 +29,16 @@ pub struct Figure {
     pub query: String,
 }
 
-/// Some of the counted objects. An empty list of names selects all.
+/// A filter on the counted objects. An empty list of countries, sectors or formats matches all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Selection {
-    /// When they arrived, or were withdrawn, in POSIX seconds.
+    /// The range of arrival (or withdrawal) times, in POSIX seconds.
     pub span: Range<u64>,
-    /// Whether it is of withdrawn objects in place of the others.
+    /// Selects withdrawn objects instead of live ones.
     pub is_withdrawn: bool,
-    /// Whether it is of objects with indicators for detection only.
+    /// Selects only objects with detection indicators.
     pub has_indicators: bool,
-    /// What counts of each object; all that the viewer sees if absent.
+    /// Counts only the parts that this audience may see. `None` counts all that the viewer sees.
     pub audience: Option<Audience>,
     countries: Vec<String>,
     sectors: Vec<String>,
@@ -65,13 +65,13 @@ impl Default for Selection {
 }
 
 impl Selection {
-    /// Reads what [`Self::query`] writes. Other parameters are the caller's.
+    /// Parses the output of [`Self::query`]. Unknown parameters are ignored.
     pub fn parse(query: &str) -> Result<Self, ServiceError> {
         let mut selection = Self::default();
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {
             let invalid = || {
                 ServiceError::usage(format!("the parameter `{name}` is invalid"))
-                    .hint("use the query of a figure unchanged")
+                    .hint("copy the `query` from the report unchanged")
             };
             let names = || Some(owned(value.split(','))).filter(|names| names.len() <= NAMES_MAX).ok_or_else(invalid);
             let flag = || value.parse::<bool>().map_err(|_| invalid());
@@ -95,7 +95,7 @@ impl Selection {
         Ok(selection)
     }
 
-    /// As the query string of a URL.
+    /// Encodes the selection as a URL query string.
     pub fn query(&self) -> String {
         let list = |names: &[String]| (!names.is_empty()).then(|| names.join(","));
         let flag = |is_set: bool| is_set.then(|| true.to_string());
@@ -115,42 +115,42 @@ impl Selection {
         form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish()
     }
 
-    /// A number that counts these objects, or something in them.
+    /// Pairs `count` with this selection's query.
     pub fn figure(&self, count: u64) -> Figure {
         Figure { count, query: self.query() }
     }
 
-    /// The same in another span of time.
+    /// Returns a copy with another time range.
     pub fn during(&self, span: Range<u64>) -> Self {
         Self { span, ..self.clone() }
     }
 
-    /// Those from any of these countries; `None` stands for hubs that are not named.
+    /// Selects objects from any of these countries. `None` matches anonymous hubs.
     pub fn of_countries<'n>(&self, codes: impl IntoIterator<Item = Option<&'n str>>) -> Self {
         Self { countries: owned(codes.into_iter().map(|code| code.unwrap_or(UNNAMED))), ..self.clone() }
     }
 
-    /// Those that name any of these sectors.
+    /// Selects objects that mention any of these sectors.
     pub fn of_sectors<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> Self {
         Self { sectors: owned(names), ..self.clone() }
     }
 
-    /// Those in any of these formats.
+    /// Selects objects in any of these formats.
     pub fn of_formats<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> Self {
         Self { formats: owned(names), ..self.clone() }
     }
 
-    /// Those that have indicators for detection.
+    /// Selects objects with detection indicators.
     pub fn with_indicators(&self) -> Self {
         Self { has_indicators: true, ..self.clone() }
     }
 
-    /// The objects that were withdrawn in the same time.
+    /// Selects the objects withdrawn in the same time range.
     pub fn withdrawn(&self) -> Self {
         Self { is_withdrawn: true, ..self.clone() }
     }
 
-    /// The same as a report for an audience counts them.
+    /// Restricts the selection to what a report for `audience` may use.
     pub fn for_audience(self, audience: Audience) -> Self {
         Self { audience: Some(audience), ..self }
     }
@@ -159,7 +159,7 @@ impl Selection {
         Self { term: Some(key), ..self.clone() }
     }
 
-    /// Its conditions other than the time, for people.
+    /// Describes the filters other than the time range, for display.
     pub fn conditions(&self) -> Vec<String> {
         let list = |what: &str, names: &[String], name: &dyn Fn(&str) -> String| {
             let names: Vec<String> = names.iter().map(|one| name(one)).collect();
@@ -202,7 +202,7 @@ impl Selection {
         entries.filter_map(move |entry| Some((&entry.fact, (*by_class.get(entry.class)?)?)))
     }
 
-    /// The objects in its time that have its term, newest first.
+    /// The objects that match the time range and term, newest first.
     fn entries<'c>(&'c self, counted: &'c Counted, now: u64) -> Box<dyn Iterator<Item = &'c Entry> + 'c> {
         let (entries, places) = match self.is_withdrawn {
             true => (&counted.withdrawn, counted.withdrawn_in(&self.span)),

@@ -1,4 +1,4 @@
-//! Makes reports and lists for a principal, once its count is there.
+//! The service that builds reports and object lists from a principal's activity snapshot.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -19,12 +19,12 @@ use crate::model::Report;
 use crate::request::ReportRequest;
 use crate::selection::Selection;
 
-/// How long an API waits for a count before it asks its caller to try again. The count goes on.
+/// How long a request waits for counting before the caller is told to retry. Counting continues meanwhile.
 pub const COUNT_WAIT: Duration = Duration::from_secs(20);
-/// Reports that are made at a time: each holds a part of the period's terms a second time.
+/// Maximum number of concurrent reports. Each copies some of the period's terms into memory.
 const CONCURRENT_MAX: usize = 2;
 
-/// The reports of one hub. It counts nothing, and keeps nothing in memory, until somebody asks.
+/// The report service. It starts counting only on the first request.
 pub struct Reports {
     /// The counts.
     pub activity: Arc<Activity>,
@@ -36,7 +36,7 @@ pub struct Reports {
 }
 
 impl Reports {
-    /// For a running hub.
+    /// Creates the service.
     pub fn new(context: &GatewayContext, alerts: Arc<Alerts>) -> Self {
         Self {
             activity: Arc::new(Activity::new(context)),
@@ -48,12 +48,12 @@ impl Reports {
         }
     }
 
-    /// Lets figures link to the console at this address.
+    /// Sets the console address used for links in reports.
     pub fn link_to(&self, console: &str) {
         self.console.get_or_init(|| console.to_owned());
     }
 
-    /// The report on what a principal may see. If its count takes longer than `wait`, the error has the kind `Busy`.
+    /// Builds a report from the data that `principal` may see. Fails with `Busy` if counting takes longer than `wait`.
     pub async fn report(
         self: &Arc<Self>,
         principal: Principal,
@@ -74,7 +74,7 @@ impl Reports {
         .await
     }
 
-    /// A page of the objects behind a figure. It fails as [`Self::report`] does.
+    /// Returns one page of the selected objects. Fails like [`Self::report`].
     pub async fn objects(
         self: &Arc<Self>,
         principal: Principal,

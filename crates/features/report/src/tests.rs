@@ -49,7 +49,7 @@ impl Bench {
         self.reports.report(self.reader.clone(), &request, WAIT).await.unwrap()
     }
 
-    /// Every way in which it is written.
+    /// Returns the report in all output formats.
     async fn bytes(&self, request: ReportRequest) -> String {
         let report = self.report(request).await;
         let event = String::from_utf8(report.event(1).unwrap_or_default()).unwrap();
@@ -197,7 +197,7 @@ async fn campaigns_and_values_cross_borders_and_the_report_is_shared_as_derived_
 
     let reports = reports(&peer);
     let request = ReportRequest { assessment: "Watch the grid.".into(), ..shared() };
-    // The peer has the objects but not yet the log, which says who else was given them.
+    // The peer has the objects, but not yet the log that shows who else received them.
     assert_eq!(reports.report(bench.reader.clone(), &request, WAIT).await.unwrap().objects.figure.count, 1);
     tokio::task::block_in_place(|| {
         let origin = &bench.hub.context.publisher.log;

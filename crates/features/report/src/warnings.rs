@@ -7,7 +7,6 @@ use cresset_alerts::{AlertEntry, Alerts, Filter};
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 
-/// Open alerts that are counted.
 const COUNTED_MAX: usize = 2_000;
 
 /// The open alerts that a reader sees, without TLP:RED: the most severe first, exercises last. It blocks.

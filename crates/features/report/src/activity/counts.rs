@@ -1,4 +1,4 @@
-//! A finished count: the objects, their number by day, and the participation of hubs and contributors.
+//! A snapshot of sharing activity: objects, daily counts, and participation by hub and contributor.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -19,39 +19,37 @@ use crate::audience::Audience;
 /// Days before today that are counted: a quarter, and the one before it for comparison.
 pub const HISTORY_DAYS: u64 = 182;
 
-/// What one kind of viewer may know.
+/// A snapshot of the sharing activity that one kind of viewer may see.
 pub struct Counted {
-    /// When it last changed.
+    /// When the snapshot was computed.
     pub at: UnixSeconds,
     /// By day, oldest first. Withdrawn objects are left out.
     pub days: Vec<DailyCount>,
-    /// Of hubs and contributors.
+    /// Participation metrics of hubs and contributors.
     pub participation: Participation,
     /// The objects that are not withdrawn, in the order of their arrival.
     pub(crate) live: Vec<Entry>,
-    /// The others, in the order of their withdrawal.
+    /// The withdrawn objects, in order of withdrawal.
     pub(crate) withdrawn: Vec<Entry>,
-    /// One object of each [class](Fact::class). Facts lie scattered in memory, so a question is put to these and not to every object.
+    /// One representative per [class](Fact::class). Queries check these instead of every object, to avoid cache misses.
     pub(crate) classes: Vec<Arc<Fact>>,
-    /// The live objects by day and class.
+    /// The number of live objects per day and class.
     sizes: BTreeMap<(u64, usize), u64>,
     pub(crate) postings: Postings,
     pub(super) checkpoint: Checkpoint,
 }
 
-/// A counted object.
 pub(crate) struct Entry {
     pub(crate) fact: Arc<Fact>,
-    /// Its place among the classes.
+    /// The index of the object's class.
     pub(crate) class: usize,
-    /// A hash of its UUID.
     pub(crate) id: u64,
 }
 
-/// The objects of one day that are alike in all of these.
+/// Counts for the objects that share a day, hub, format, labels and sectors.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DailyCount {
-    /// Days since 1970, in UTC: when they arrived here.
+    /// The UTC day on which the objects arrived at this hub, in days since 1970.
     pub day: u64,
     /// The hub that shared them; `None` if policy withholds it.
     pub hub: Option<HubId>,
@@ -61,11 +59,11 @@ pub struct DailyCount {
     pub tlp: Tlp,
     /// The strictest PAP of what was counted.
     pub pap: Pap,
-    /// The sectors that each of them names.
+    /// The sectors that the objects refer to.
     pub sectors: Sectors,
-    /// How many they are.
+    /// The number of objects.
     pub objects: u64,
-    /// Their indicators for detection.
+    /// The number of indicators marked for detection.
     pub indicators: u64,
 }
 
@@ -110,7 +108,7 @@ impl Counted {
         Self { days: counted.daily(None, u64::MAX, at.0), ..counted }
     }
 
-    /// The daily counts of what an audience may know, or of all, on the days before one.
+    /// Returns the daily counts before `end_day`, restricted to what `audience` may see, if given.
     pub(crate) fn daily(&self, audience: Option<Audience>, end_day: u64, now: u64) -> Vec<DailyCount> {
         let mut days = BTreeMap::<_, (u64, u64)>::new();
         for (day, class, objects) in self.classes_on(0..end_day) {
@@ -131,18 +129,17 @@ impl Counted {
         days.collect()
     }
 
-    /// The classes of the live objects that arrived on some days, each with the day and the number of objects.
+    /// Returns (day, class, object count) for the live objects that arrived within `days`.
     pub(crate) fn classes_on(&self, days: Range<u64>) -> impl Iterator<Item = (u64, &Fact, u64)> {
         let sizes = self.sizes.iter().filter(move |((day, _), _)| days.contains(day));
         sizes.filter_map(|(&(day, class), &objects)| Some((day, &**self.classes.get(class)?, objects)))
     }
 
-    /// The class of the live object at a place.
     pub(crate) fn class_of(&self, object: u32) -> Option<&Fact> {
         class_of(&self.live, &self.classes, object)
     }
 
-    /// The distinct objects within some places that show the term of some postings to an audience, ascending.
+    /// Returns the distinct object indices in `places` whose posting is visible to `audience`, in ascending order.
     pub(crate) fn holders(
         &self,
         postings: &[Posting],
@@ -159,24 +156,24 @@ impl Counted {
         objects
     }
 
-    /// The places of the live objects that arrived in a span of time.
+    /// The index range of the live objects that arrived within `span`.
     pub(crate) fn arrived(&self, span: &Range<u64>) -> Range<usize> {
         within(&self.live, span, |fact| fact.time.0)
     }
 
-    /// The places of the objects that were withdrawn in a span of time.
+    /// The index range of the objects that were withdrawn within `span`.
     pub(crate) fn withdrawn_in(&self, span: &Range<u64>) -> Range<usize> {
         within(&self.withdrawn, span, |fact| fact.withdrawn.map_or(0, |time| time.0))
     }
 }
 
 impl Countries {
-    /// From the roster in force.
+    /// Builds the map from the current roster.
     pub fn of(hub: &HubInfo) -> Self {
         Self(hub.membership().roster.hubs().iter().map(|hub| (hub.id, hub.country.to_string())).collect())
     }
 
-    /// Two letters; `None` for a hub that is not named, or not in the roster.
+    /// Returns the two-letter country code, or `None` if the hub is anonymous or not in the roster.
     pub fn get(&self, hub: Option<HubId>) -> Option<&str> {
         self.0.get(&hub?).map(String::as_str)
     }

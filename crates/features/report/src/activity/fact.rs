@@ -1,4 +1,4 @@
-//! What is counted about one object.
+//! Per-object statistics.
 
 use std::sync::Arc;
 
@@ -22,23 +22,22 @@ use crate::audience::{Audience, Label};
 
 /// Seconds of a day.
 pub const DAY_S: u64 = 86_400;
-/// The tag of a shared situation report. What it repeats of other objects is no further report of that.
+/// The tag of a shared situation report. Values that it quotes from other objects are not counted again.
 pub(crate) const REPORT_TAG: &str = "situation-report";
 
-/// Who shared an object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Source {
     /// `None` if policy withholds the origin.
     pub(crate) hub: Option<HubId>,
-    /// The organisation that created it; empty if the object does not say.
+    /// The organisation that created the object, or empty if unknown.
     pub(super) contributor: String,
 }
 
-/// The visible part of one object, as numbers.
+/// Statistics about the visible part of one object.
 #[derive(Clone)]
 pub(crate) struct Fact {
     pub(crate) uuid: ObjectUuid,
-    /// The version and the digest of the grant that it was read under.
+    /// The object's version, and the digest of the access grant used to read it.
     pub(super) stamp: (ObjectVersion, u64),
     /// When its first visible version was stored here.
     pub(crate) time: UnixSeconds,
@@ -46,26 +45,25 @@ pub(crate) struct Fact {
     pub(crate) format: &'static str,
     /// The label of the object as a whole.
     pub(super) tlp: Tlp,
-    /// Its units by their label; those like its container first.
+    /// The object's units grouped by label. The container's label comes first.
     parts: Box<[Part]>,
     /// Sorted.
     pub(super) terms: Box<[Term]>,
-    /// Whether the tally had no room for some of its terms.
+    /// Whether some terms were dropped to save memory.
     pub(crate) lacks_terms: bool,
-    /// Whether every hub was given it; `None` while that is unknown.
+    /// Whether the object was released to every hub, or `None` if not yet known.
     pub(super) went_to_all: Option<bool>,
-    /// Hashes of its distinct values, as far as they are in the sample.
+    /// Hashes of the object's distinct values that fall into the sample.
     pub(super) values: Box<[u64]>,
     /// Hashes of the other hubs and organisations that reported a sighting.
     pub(super) consumers: Box<[u64]>,
-    /// Its indicators for detection that are on a warning list.
+    /// The number of detection indicators that are on a warning list.
     pub(super) listed: u32,
     pub(super) has_context: bool,
     pub(crate) withdrawn: Option<UnixSeconds>,
     pub(super) delay: Option<Delay>,
 }
 
-/// The units of an object that have one label.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Part {
     label: Label,
@@ -73,12 +71,12 @@ struct Part {
     indicators: u32,
 }
 
-/// The sum of some parts of an object.
+/// Totals for the parts of an object that an audience may see.
 pub(crate) struct Seen {
     pub(crate) tlp: Tlp,
     pub(crate) pap: Pap,
     pub(crate) sectors: Sectors,
-    /// Those for detection.
+    /// The number of indicators marked for detection.
     pub(crate) indicators: u32,
 }
 
@@ -92,7 +90,7 @@ pub(super) enum Delay {
 }
 
 impl Fact {
-    /// `None` for what only refers to another object.
+    /// Returns `None` for an object that only refers to another object.
     pub(super) fn of(
         authorised: &AuthorisedView,
         time: UnixSeconds,
@@ -165,40 +163,40 @@ impl Fact {
         Some(fact)
     }
 
-    /// Equal for objects that differ only in their times and terms, as far as selections and reports are concerned.
+    /// A key that is equal for objects which filters and reports treat alike, apart from their times and terms.
     pub(super) fn class(&self) -> impl Ord {
         (self.source.hub, self.format, self.tlp, self.went_to_all, self.lacks_terms, &*self.parts)
     }
 
-    /// All that the viewer sees of it.
+    /// Totals for all parts that the viewer sees.
     pub(super) fn whole(&self) -> Seen {
         Seen { tlp: self.tlp, ..sum(self.parts.iter(), u64::MAX) }
     }
 
-    /// What a report for an audience may know of it, or without one what the viewer sees; `None` if that is nothing.
+    /// Totals for the parts that `audience` (by default the viewer) may see, or `None` if it may not see the object.
     pub(crate) fn seen(&self, audience: Option<Audience>, now: u64) -> Option<Seen> {
         let Some(audience) = audience else { return Some(self.whole()) };
         let parts = self.parts.iter().filter(|part| audience.admits(&part.label, now));
         self.is_for(audience, now).then(|| sum(parts, now))
     }
 
-    /// Whether the same includes one of its terms.
+    /// Whether `audience` may see `term`.
     pub(crate) fn shows(&self, term: Term, audience: Option<Audience>, now: u64) -> bool {
         audience.is_none_or(|audience| self.is_for(audience, now) && self.admits(term.part(), audience, now))
     }
 
-    /// The keys of the terms in the same, ascending. A key may repeat.
+    /// The keys of the terms that `audience` may see, in ascending order. Keys may repeat.
     pub(crate) fn keys(&self, audience: Option<Audience>, now: u64) -> impl Iterator<Item = Key> {
         self.terms.iter().filter(move |term| self.shows(**term, audience, now)).map(|term| term.key())
     }
 
-    /// Keeps one value in two to the power of `sampling`, the same ones in every object; returns how many remain.
+    /// Keeps one in 2^`sampling` values, chosen consistently across objects. Returns how many remain.
     pub(super) fn sample(&mut self, sampling: u32) -> usize {
         self.values = self.values.iter().copied().filter(|value| value.trailing_zeros() >= sampling).collect();
         self.values.len()
     }
 
-    /// Notes who has seen one of its values, other than the hub that shared it and that hub's accounts.
+    /// Records who reported sightings, excluding the origin hub and its accounts.
     pub(super) fn set_sightings(&mut self, sightings: &[VisibleSighting], origin: &HubId, this_hub: &HubId) {
         let seen = sightings.iter().filter(|visible| visible.reported.sighting.kind == SightingKind::Seen);
         let consumers = seen.filter_map(|visible| match &visible.reported.reporter {
@@ -218,7 +216,7 @@ impl Fact {
     }
 }
 
-/// The part for a marking, with its number. Units with yet another label than 256 others are not counted.
+/// Finds or adds the part for a marking, with its index. Units beyond 256 distinct labels are not counted.
 fn part_of<'p>(parts: &'p mut Vec<Part>, marking: &Marking) -> Option<(u8, &'p mut Part)> {
     let label = Label::of(marking);
     let position = parts.iter().position(|part| part.label == label).unwrap_or(parts.len());

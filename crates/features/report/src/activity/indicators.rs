@@ -1,4 +1,4 @@
-//! The participation indicators of hubs and contributors. The participation page defines each.
+//! Participation metrics of hubs and contributors, as defined on the console's participation page.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
@@ -8,14 +8,14 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::fact::{DAY_S, Delay, Fact};
 
-/// The indicators cover this many weeks of seven days, of which the last ends today.
+/// The number of seven-day weeks that the metrics cover, ending today.
 pub const WEEKS: usize = 13;
-/// Active weeks from which tier 1, 2 and 3 are suggested.
+/// The minimum number of active weeks for tiers 1, 2 and 3.
 const TIER_WEEKS: [usize; 3] = [1, 4, 9];
 /// Percentage of withdrawn objects, or of listed indicators, above which a lower tier is suggested.
 const FAULTS_PERCENT_MAX: u64 = 10;
 
-/// The indicators of everybody who shared something under their name.
+/// Participation metrics of all hubs and contributors that shared objects with attribution.
 #[derive(Default)]
 pub struct Participation {
     /// By hub.
@@ -26,14 +26,14 @@ pub struct Participation {
     pub is_estimated: bool,
 }
 
-/// Of one hub or contributor. Apart from `withdrawn`, withdrawn objects count for nothing.
+/// The metrics of one hub or contributor. Withdrawn objects are counted only in `withdrawn`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Indicators {
     /// Objects.
     pub objects: u64,
     /// Distinct values.
     pub values: u64,
-    /// Those of them that no object had earlier.
+    /// Values that no earlier object contained.
     pub first_reported: u64,
     /// Objects by week, oldest first.
     pub weeks: [u64; WEEKS],
@@ -45,7 +45,7 @@ pub struct Indicators {
     pub withdrawn: u64,
     /// Indicators for detection.
     pub indicators: u64,
-    /// Those of them that are on a warning list.
+    /// Detection indicators that are on a warning list.
     pub listed: u64,
     /// Objects by format.
     pub formats: BTreeMap<&'static str, u64>,
@@ -70,7 +70,7 @@ pub struct Speed {
     pub median: u32,
     /// The 95th percentile.
     pub p95: u32,
-    /// How many were measured.
+    /// The number of samples.
     pub count: u64,
 }
 
@@ -85,7 +85,7 @@ struct Sums<'f> {
 }
 
 impl Participation {
-    /// Of facts in the order of their time. Those before the first week only take away first reports.
+    /// `facts` must be sorted by time. Facts before the first week only mark their values as already reported.
     pub(super) fn of(facts: &[Arc<Fact>], sampling: u32, today: u64) -> Self {
         let mut known = HashSet::new();
         let mut hubs = BTreeMap::<_, Sums<'_>>::new();
@@ -116,7 +116,7 @@ impl Indicators {
         self.weeks.iter().filter(|objects| **objects > 0).count()
     }
 
-    /// The contribution tier that they support. It ignores the amount, because quotas produce junk.
+    /// Suggests a contribution tier. Volume is ignored, because volume targets encourage junk.
     pub fn suggested_tier(&self) -> u8 {
         let tier: u8 = TIER_WEEKS.iter().map(|weeks| u8::from(self.active_weeks() >= *weeks)).sum();
         let faults = [(self.withdrawn, self.objects + self.withdrawn), (self.listed, self.indicators)];
@@ -168,7 +168,7 @@ impl<'f> Sums<'f> {
 }
 
 impl Speed {
-    /// By the nearest rank.
+    /// Uses the nearest-rank method.
     fn of(mut delays: Vec<u32>) -> Option<Self> {
         delays.sort_unstable();
         let percentile = |percent: usize| delays.get((delays.len() * percent).div_ceil(100).checked_sub(1)?).copied();

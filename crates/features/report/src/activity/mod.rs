@@ -1,8 +1,8 @@
 //! Counts of what was shared, for the report and for the console's situation and participation pages.
 //!
-//! Counting opens every recent object, so a tally is kept up to date once somebody has asked for it, and pages show its last finished
-//! count. It reads as the viewer does: viewers whom policy cannot tell apart share one tally, and what policy hides from them is in none
-//! of its figures. TLP:RED and exercises are never counted.
+//! Counting opens every recent object, so once a tally is requested it is updated in the background, and pages show its latest
+//! snapshot. A tally uses the viewer's access rights and counts nothing that policy hides. Viewers that policy treats alike share
+//! one. TLP:RED and exercises are never counted.
 
 mod counts;
 pub(crate) mod fact;
@@ -30,40 +30,40 @@ use tally::{Sources, Tally};
 
 /// How long a page waits for the changes since the last count.
 const UPDATE_WAIT: Duration = Duration::from_millis(120);
-/// A count that ended longer ago is not shown: a tally that nothing keeps up to date would say that nothing has happened.
+/// Older snapshots are not shown, because they would wrongly suggest that nothing has happened.
 const AGE_MAX: Duration = Duration::from_secs(300);
-/// The pause between updates in the background is this many times as long as the last one took, within these bounds.
+/// The pause between background updates, as a multiple of the last update's duration, clamped to the bounds below.
 const PAUSE_FACTOR: u32 = 10;
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// Kinds of viewer whose tally is kept.
+/// Maximum number of tallies, one per kind of viewer.
 const VIEWERS_MAX: usize = 8;
-/// Between two looks for room among them, while all are being counted.
+/// Polling interval while waiting for a free tally slot.
 const ROOM_PAUSE: Duration = Duration::from_millis(20);
-/// A tally that nobody asks for is dropped after this time, which a weekly report does not reach.
+/// Unused tallies are dropped after this time, which is longer than the interval of a weekly report.
 const IDLE_MAX: Duration = Duration::from_secs(8 * DAY_S);
 
 /// The tallies of all viewers.
 pub struct Activity {
     sources: Sources,
     accounts: Arc<Accounts>,
-    /// Each with the time of its last use; the most recently used last.
+    /// Viewers with their last use time, least recently used first.
     viewers: Mutex<Vec<(Arc<Viewer>, Instant)>>,
     /// Counting stops when this is dropped.
     alive: Arc<()>,
 }
 
 struct Viewer {
-    /// Constituents and other accounts with assets share their tally with nobody: what they see depends on those.
+    /// Constituents and other accounts with assets get their own tally, because their access depends on their assets.
     key: (Client, Option<AccountId>),
     principal: Mutex<Principal>,
     tally: Arc<tokio::sync::Mutex<Tally>>,
-    /// With the time at which it was last found to hold.
+    /// The latest snapshot, and when it was last confirmed to be current.
     latest: Mutex<Option<(Arc<Counted>, Instant)>>,
 }
 
 impl Activity {
-    /// Nothing is counted yet.
+    /// Creates the service. Counting starts on first use.
     pub fn new(context: &GatewayContext) -> Self {
         Self {
             sources: Sources::new(context),
@@ -73,12 +73,12 @@ impl Activity {
         }
     }
 
-    /// The latest count for a principal. `None` while the first one under the policy in force is under way.
+    /// Returns the principal's latest snapshot, or `None` until the first count under the current policy has finished.
     pub async fn counted(&self, principal: Principal) -> Result<Option<Arc<Counted>>, ServiceError> {
         self.counted_within(principal, UPDATE_WAIT).await
     }
 
-    /// The same, after waiting this long for room and for the changes since the last count.
+    /// Like [`Self::counted`], but waits up to `wait` for a free slot and for recent changes to be counted.
     pub async fn counted_within(
         &self,
         principal: Principal,
@@ -109,14 +109,14 @@ impl Activity {
             let viewers = self.viewers.lock().clone();
             for (viewer, _) in viewers {
                 if let Err(error) = self.update(viewer).await {
-                    tracing::warn!(%error, "cannot count what was shared; trying again");
+                    tracing::warn!(%error, "cannot update the sharing statistics; retrying");
                 }
             }
             tokio::time::sleep((began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
         }
     }
 
-    /// Asks for a tally for every person, so that the console's first page of the morning has figures. Runs until it is dropped.
+    /// Keeps a tally ready for every personal account, so that the first console page has data. Runs until dropped.
     pub async fn prepare_for_people(&self) {
         loop {
             let accounts = self.accounts.snapshot();
@@ -129,7 +129,7 @@ impl Activity {
         }
     }
 
-    /// Holds up the counting for a principal until the result is dropped.
+    /// Pauses counting for a principal until the returned guard is dropped.
     #[cfg(test)]
     pub(crate) async fn pause(&self, principal: Principal) -> impl Sized + use<> {
         self.viewer(principal).unwrap().tally.clone().lock_owned().await
@@ -150,7 +150,7 @@ impl Activity {
             }
             None => {
                 if viewers.len() >= VIEWERS_MAX {
-                    // Constituents make room first, and never displace the staff. A count under way would keep its memory anyway.
+                    // Evict constituents first, and never evict staff for them. Evicting a running count would free no memory.
                     let is_idle = |viewer: &Viewer| viewer.tally.try_lock().is_ok();
                     let constituent = viewers.iter().position(|(it, _)| it.key.1.is_some() && is_idle(it));
                     let any = || viewers.iter().position(|(it, _)| key.1.is_none() && is_idle(it));
@@ -165,7 +165,7 @@ impl Activity {
         Some(viewer)
     }
 
-    /// Once it has begun, it goes on even if nobody waits for it.
+    /// Once started, the update continues even if this future is dropped.
     async fn update(&self, viewer: Arc<Viewer>) -> Result<(), ServiceError> {
         let mut tally = viewer.tally.clone().lock_owned().await;
         self.read(viewer.clone(), move |reader, sources| {

@@ -1,6 +1,6 @@
-//! Which objects have the terms that a report can be about: those that several hubs name, and vulnerabilities.
+//! An inverted index of the terms relevant to reports: vulnerabilities, and terms that several hubs mention.
 //!
-//! They are found once for each count, in the background, so that a report need not compare all terms of its period.
+//! It is built in the background for each snapshot, so that a report need not compare all terms of its period.
 
 use std::sync::Arc;
 
@@ -10,11 +10,10 @@ use super::term::{Key, Kind, Term};
 /// Terms that are sorted at a time: 64 MiB.
 const PASS_TERMS: usize = 4 << 20;
 
-/// A term of an object.
 #[derive(Clone, Copy)]
 pub(crate) struct Posting {
     pub(crate) term: Term,
-    /// The place of the object in the order of arrival.
+    /// The object's index in arrival order.
     pub(crate) object: u32,
 }
 
@@ -22,7 +21,7 @@ pub(crate) struct Posting {
 pub(crate) struct Postings(Vec<Posting>);
 
 impl Postings {
-    /// Of objects in the order of their arrival, which have so many terms together. `hub` gives the hub of the object at a place.
+    /// Indexes `facts`, given in arrival order. `terms` is their total term count, and `hub` maps an object index to its hub.
     pub(super) fn of<'f, H: PartialEq>(
         facts: impl Iterator<Item = &'f Arc<Fact>> + Clone,
         terms: usize,
@@ -52,12 +51,11 @@ impl Postings {
         Self(kept)
     }
 
-    /// Those of each key.
     pub(crate) fn by_key(&self) -> impl Iterator<Item = &[Posting]> {
         by_key(&self.0)
     }
 
-    /// Those of one key; `None` if it is not among the kept ones, whatever objects have it.
+    /// Returns the postings of `key`, or `None` if the key is not indexed. Objects may still contain such a key.
     pub(crate) fn of_key(&self, key: Key) -> Option<&[Posting]> {
         let start = self.0.partition_point(|it| it.term.key() < key);
         let end = self.0.partition_point(|it| it.term.key() <= key);

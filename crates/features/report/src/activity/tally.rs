@@ -1,4 +1,4 @@
-//! The facts about every recent object that one kind of viewer sees, kept up to date from the change feed.
+//! Statistics for every recent object that one kind of viewer sees, updated from the change feed.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
@@ -16,16 +16,14 @@ use super::counts::{Counted, HISTORY_DAYS};
 use super::fact::{DAY_S, Fact, Source};
 use super::term::{Kind, Term, hash, repeated};
 
-/// Rows of the change feed that are read at a time.
 const FEED_PAGE: usize = 1_024;
 /// Versions of an object that are searched for the first visible one.
 const VERSIONS_MAX: usize = 64;
-/// Hashes of values that a tally keeps: 16 MB. Beyond that it keeps a sample, and the figures about values are estimates.
+/// Maximum number of value hashes in a tally (16 MB). Beyond it, values are sampled and their counts become estimates.
 const VALUES_MAX: usize = 2 << 20;
-/// Terms that a tally keeps: 128 MB. A sample would miss most of what several hubs report, so the oldest objects make room.
+/// Maximum number of terms in a tally (128 MB). The oldest are dropped, because sampling would miss most overlaps between hubs.
 const TERMS_MAX: usize = 16 << 20;
 
-/// What counting reads.
 #[derive(Clone)]
 pub(super) struct Sources {
     pub(super) access: Arc<Access>,
@@ -37,21 +35,20 @@ pub(super) struct Sources {
 
 #[derive(Default)]
 pub(super) struct Tally {
-    /// Finished counts share them.
+    /// Shared with finished snapshots.
     facts: BTreeMap<ObjectUuid, Arc<Fact>>,
-    /// Facts share these: a million objects have a few hundred sources.
+    /// Interned, because a million objects have only a few hundred sources.
     sources: HashSet<Arc<Source>>,
-    /// Objects that are ahead of the mirror of their log, and are read again until it has caught up.
+    /// Objects that the local mirror of their log does not cover yet. They are reread until it does.
     unsettled: BTreeSet<ObjectUuid>,
-    /// One value in two to the power of this is kept.
+    /// One in 2^`sampling` values is kept.
     sampling: u32,
     values: usize,
     terms: usize,
-    /// What the facts cover, and the day on which they were last summed.
+    /// The checkpoint that the facts reflect, and the day of the last snapshot.
     state: Option<(Checkpoint, u64)>,
 }
 
-/// What holds for all objects of one update.
 struct Round<'a> {
     reader: &'a Reader<'a>,
     sources: &'a Sources,
@@ -76,9 +73,9 @@ impl Sources {
 }
 
 impl Tally {
-    /// Takes in what has changed, and returns a new count unless the last one still holds.
+    /// Applies recent changes. Returns a new snapshot unless the previous one is still current.
     pub(super) fn update(&mut self, reader: &Reader<'_>, sources: &Sources) -> Result<Option<Counted>, ServiceError> {
-        // Taken, so that everything is read again after a failure.
+        // Take the state, so that a failure forces a full reread.
         let (earlier, summed_on) = self.state.take().unzip();
         let (checkpoint, changed) = reader.changed_since(earlier.as_ref())?;
         let now = sources.hub.now();
@@ -109,7 +106,7 @@ impl Tally {
         Ok(Some(Counted::of(self.facts.values(), self.sampling, now, checkpoint)))
     }
 
-    /// Reads one object again; returns whether it counts or counted.
+    /// Rereads one object and returns whether the tally changed.
     fn read(&mut self, round: &Round<'_>, uuid: ObjectUuid) -> Result<bool, ServiceError> {
         let Round { reader, sources, .. } = round;
         let known = self.facts.remove(&uuid);
@@ -143,7 +140,7 @@ impl Tally {
             fact.went_to_all = if fact.tlp > Tlp::Green { Some(false) } else { reader.went_to_all(&handle, &grant)? };
             self.unsettled.extend(fact.went_to_all.is_none().then_some(uuid));
         }
-        // The last count holds the known fact too, so reading everything again would otherwise double the memory.
+        // Reuse an unchanged fact. The last snapshot also holds it, so a full reread would otherwise double memory use.
         let state = |fact: &Fact| (fact.stamp, fact.withdrawn, fact.went_to_all);
         let unchanged = known.filter(|known| state(known) == state(&fact) && known.consumers == fact.consumers);
         let is_changed = unchanged.is_none();
@@ -191,7 +188,7 @@ impl Tally {
     }
 }
 
-/// The newest version of an object if the reader sees it, or did before it was withdrawn, and when it first saw any version.
+/// Returns an object's newest version if visible (even if withdrawn), and when its first visible version was stored.
 fn visible(reader: &Reader<'_>, uuid: &ObjectUuid) -> Result<Option<(ObjectHandle, Grant, UnixSeconds)>, ServiceError> {
     let mut versions = reader.versions(uuid)?;
     let Some(newest) = versions.pop() else { return Ok(None) };

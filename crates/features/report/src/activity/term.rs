@@ -1,4 +1,4 @@
-//! The values, campaigns and vulnerabilities that an object names, in eight bytes each and without their text.
+//! Eight-byte keys for the values, campaigns and vulnerabilities that an object mentions.
 
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -10,10 +10,9 @@ use cresset_interop::topic::{Topic, TopicKind};
 
 const KIND_SHIFT: u32 = 54;
 const CVE_NUMBER_BITS: u32 = 40;
-/// Terms are compared in this many passes, each of which holds its share of them a second time.
+/// Terms are compared in several passes, so that only a fraction of them is copied at a time.
 const PASSES: u64 = 4;
 
-/// What a key stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Value,
@@ -22,16 +21,16 @@ pub(crate) enum Kind {
     Vulnerability,
 }
 
-/// The kind, and 54 bits of a hash; of a vulnerability, the year and number of its CVE id.
+/// The kind plus 54 bits: a hash, or for a vulnerability the year and number of its CVE id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Key(pub(crate) u64);
 
-/// A key, and the number of the object's part that has it.
+/// A key, and the index of the object part that contains it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Term(u64);
 
 impl Key {
-    /// The values of an indicator that an attacker may control. Two reports that cite one web page have nothing in common.
+    /// Keys for the values that an attacker may control. Links are skipped, since citing the same page does not relate two reports.
     pub(crate) fn of_indicator(indicator: &Indicator) -> impl Iterator<Item = (Self, &Observable)> {
         let values = indicator.observables.iter().filter(|value| indicator.type_name != "link" && is_checked(value));
         values.map(|value| (Self::new(Kind::Value, hash(value)), value))
@@ -62,7 +61,6 @@ impl Key {
         }
     }
 
-    /// The id of a vulnerability.
     pub(crate) fn cve(self) -> String {
         let bits = self.0 & ((1 << KIND_SHIFT) - 1);
         format!("CVE-{}-{:04}", bits >> CVE_NUMBER_BITS, bits & ((1 << CVE_NUMBER_BITS) - 1))
@@ -87,7 +85,7 @@ impl Term {
     }
 }
 
-/// Calls `visit` once for each key, with the distinct numbers that came with it, ascending. `pairs` is read once in each pass.
+/// Groups `pairs` by key and calls `visit` with each key's sorted, distinct numbers. `pairs` is called once per pass.
 fn group<I: Iterator<Item = (Key, u32)>>(pairs: impl Fn() -> I, mut visit: impl FnMut(Key, &[u32])) {
     let mut sorted = Vec::new();
     let mut numbers = Vec::new();
@@ -105,7 +103,7 @@ fn group<I: Iterator<Item = (Key, u32)>>(pairs: impl Fn() -> I, mut visit: impl 
     }
 }
 
-/// The keys that came with several numbers.
+/// Returns the keys that are paired with more than one distinct number.
 pub(super) fn repeated<I: Iterator<Item = (Key, u32)>>(pairs: impl Fn() -> I) -> HashSet<Key> {
     let mut keys = HashSet::new();
     group(pairs, |key, numbers| keys.extend((numbers.len() > 1).then_some(key)));

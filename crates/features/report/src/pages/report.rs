@@ -24,7 +24,7 @@ pub(crate) const REPORT: NavEntry = NavEntry::new(NavGroup::Watch, 70, "Report",
 /// How long the page waits for a count before it says that the hub is counting.
 const PAGE_WAIT: Duration = Duration::from_secs(2);
 const PERIODS: [(&str, &str); 4] = [("7", "7 days"), ("1", "Today"), ("30", "30 days"), ("90", "90 days")];
-/// The value that stands for other hubs; the others are ceilings.
+/// The `audience` form value for other hubs. All other values are TLP ceilings.
 const HUBS: &str = "hubs";
 const AUDIENCES: [(&str, &str); 5] = [
     ("", "My organisation"),
@@ -53,7 +53,7 @@ struct ReportPage {
     audiences: &'static [(&'static str, &'static str)],
     labels: &'static [(&'static str, &'static str)],
     may_share: bool,
-    /// Its marking, period and sections; `None` while the hub counts, or if the form has an error.
+    /// The report's label, period and sections. `None` while the hub is counting, or if the form has an error.
     report: Option<(Tlp, String, Sections)>,
 }
 
@@ -67,7 +67,7 @@ async fn show(
     viewer: Viewer,
     query: Fields,
 ) -> PageResult {
-    // A link must not put words into the assessment.
+    // Accept only these parameters, so that a crafted link cannot prefill the assessment.
     let form =
         ["days", "until", "audience"].into_iter().fold(Fields::default(), |form, it| form.with(it, query.text(it)));
     draw(&reports, planner.is_some(), &viewer, form).await

@@ -1,4 +1,4 @@
-//! The indicators as CSV: one row for each hub and contributor, with counts in place of shares.
+//! Participation metrics as CSV: one row per hub and contributor, with counts instead of percentages.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -42,7 +42,7 @@ pub(super) fn write<'r>(rows: impl Iterator<Item = &'r Row>, counted: &str) -> S
     text
 }
 
-/// `misp=12 stix=3`.
+/// Formats counts as `misp=12 stix=3`.
 fn list(counts: &BTreeMap<impl Display, u64>) -> String {
     counts.iter().map(|(name, count)| format!("{name}={count}")).collect::<Vec<_>>().join(" ")
 }

@@ -1,4 +1,4 @@
-//! The participation page: indicators by hub and contributor, with their definitions and as CSV.
+//! The participation page and its CSV download.
 
 mod csv;
 mod row;
@@ -26,7 +26,7 @@ use crate::activity::indicators::{Indicators, Participation, WEEKS};
 pub(crate) const PARTICIPATION: NavEntry =
     NavEntry::new(NavGroup::Share, 60, "Participation", "/participation", "chart-column");
 
-/// Contributors on the page; the CSV file has all.
+/// Maximum number of contributors on the page. The CSV file lists all.
 const CONTRIBUTORS_SHOWN_MAX: usize = 200;
 
 pub(crate) fn routes(activity: Arc<Activity>) -> Router {
@@ -80,7 +80,7 @@ async fn download(State(activity): State<Arc<Activity>>, viewer: Viewer) -> Page
     Ok(file_response("participation.csv", CSV, table))
 }
 
-/// Every hub of the roster and every contributor, by name: a ranking would reward volume.
+/// Returns the rows of all hubs and contributors. They are sorted by name, because a ranking would reward volume.
 fn rows(hub: &HubInfo, participation: &Participation) -> (Vec<Row>, Vec<Row>) {
     let membership = hub.membership();
     let row = |entry: &HubEntry, contributor: Option<&String>, figures: Option<&Indicators>| Row {

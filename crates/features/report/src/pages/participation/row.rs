@@ -4,7 +4,6 @@ use cresset_ui::{Sparkline, text};
 
 use crate::activity::indicators::Indicators;
 
-/// A hub, or a contributor at a hub.
 pub(super) struct Row {
     pub(super) country: String,
     pub(super) domain: String,
@@ -19,7 +18,7 @@ impl Row {
         Sparkline::new(&self.figures.weeks)
     }
 
-    /// With context, sighted, listed and withdrawn: each as a percentage, and as "3 of 40".
+    /// The rates for context, sightings, warning list hits and withdrawals, each as a percentage and as "3 of 40".
     pub(super) fn quality(&self) -> [(String, String); 4] {
         let Indicators { objects, with_context, sighted, listed, indicators, withdrawn, .. } = self.figures;
         [(with_context, objects), (sighted, objects), (listed, indicators), (withdrawn, objects + withdrawn)].map(
@@ -30,7 +29,7 @@ impl Row {
         )
     }
 
-    /// To release and to warning: the median and the 95th percentile.
+    /// The median and 95th percentile of time to release and time to warning.
     pub(super) fn speeds(&self) -> [(String, String); 2] {
         [self.figures.to_release, self.figures.to_warning].map(|speed| match speed {
             Some(speed) => (text::duration(speed.median), format!("95%: {}", text::duration(speed.p95))),
