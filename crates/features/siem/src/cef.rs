@@ -6,16 +6,16 @@ use cresset_interop::observable::{Host, Observable};
 
 use crate::record::{Content, Record, Stamp};
 
-/// The keys that a line that is too long loses, in this order. The value stays in `cs2`.
+/// Keys that are dropped, in this order, from an overlong line. The value remains in `cs2`.
 const DISPENSABLE: [&str; 4] = ["msg=", "request=", "fname=", "suser="];
 
-/// One line of at most `bytes_max`, if its value fits. The header has no text from outside.
+/// Formats a line of at most `bytes_max`, or `None` if the value does not fit. The header contains no untrusted text.
 pub(crate) fn line(record: &Record, stamp: Stamp, bytes_max: usize) -> Option<String> {
     let (name, severity) = if record.content.is_some() { ("Threat indicator", 5) } else { ("Indicator withdrawn", 1) };
     let mut extension = Extension::default();
     extension.add("rt", milliseconds(stamp.time));
     extension.add("act", record.action());
-    // `externalId` is too short for it.
+    // The id is too long for the standard `externalId` field.
     extension.add_labelled("cs1", "id", record.id());
     extension.add_labelled("cn1", "revision", stamp.revision);
     if let Some(content) = &record.content {

@@ -23,7 +23,7 @@ pub fn run(client: &Client, command: &SiemCommand, output: Output) -> Outcome {
     let SiemCommand::Status = command;
     let list: StreamList = client.get("/v1/siem")?;
     output.finish(&list, |list| match list.streams.is_empty() {
-        true => "This hub feeds no SIEM. [[siem]] in its configuration names one.\n".to_owned(),
+        true => "No SIEM is configured. Add a [[siem]] section to the configuration.\n".to_owned(),
         false => list.streams.iter().map(text).collect::<Vec<_>>().join("\n"),
     })
 }

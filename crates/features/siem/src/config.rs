@@ -17,23 +17,23 @@ outbound_section! {
     #[derive(Clone, Debug, Deserialize)]
     #[serde(deny_unknown_fields)]
     pub struct SiemConfig {
-        /// Its name in the status, and under which its progress is stored.
+        /// The stream's name in status output, and the key of its stored progress.
         pub name: String,
-        /// Name or id of the account whose indicators it gets.
+        /// Name or id of the account whose visible indicators are sent.
         pub account: String,
         /// `https://` for OpenSearch or Elasticsearch, `tls://HOST:PORT` for syslog.
         pub url: String,
         /// The strictest label that is sent.
         #[serde(default = "strictest_exported", deserialize_with = "label")]
         pub(crate) tlp: Tlp,
-        /// Indicators with a lower score are not sent. With 0, none ages out.
+        /// Indicators with a lower score are not sent. With 0, indicators never age out.
         #[serde(default, deserialize_with = "min_score")]
         pub(crate) min_score: u8,
         /// The index of a search engine.
         pub(crate) index: Option<String>,
         /// User name for HTTP Basic authentication.
         pub(crate) user: Option<String>,
-        /// File with that user's password; without a user, with an API key or the whole `Authorization` value.
+        /// File with the password of `user`. Without `user`, it contains an API key or the whole `Authorization` value.
         pub key_file: Option<PathBuf>,
         /// How syslog messages are written.
         pub(crate) format: Option<MessageFormat>,
@@ -41,7 +41,6 @@ outbound_section! {
     paths: key_file
 }
 
-/// The body of a syslog message.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum MessageFormat {
@@ -61,7 +60,7 @@ impl SiemConfig {
         self.url.starts_with("tls://")
     }
 
-    /// The URL for people, without a password that was wrongly written into it.
+    /// The URL for display, with any embedded credentials removed.
     pub fn destination(&self) -> String {
         let url = self.url.trim_end_matches('/');
         let url = url.rsplit_once('@').map_or(url, |(_, host)| host);
@@ -69,7 +68,7 @@ impl SiemConfig {
     }
 }
 
-/// Checks that the entries keep apart in the database and at their servers. An error comes with the name of its entry.
+/// Checks that names are valid and that no two entries share a name or an index. Errors include the entry's name.
 pub fn check_distinct(configs: &[SiemConfig]) -> Result<(), (String, SiemError)> {
     let mut names = BTreeSet::new();
     let mut indices = BTreeSet::new();

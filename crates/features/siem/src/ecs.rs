@@ -12,7 +12,7 @@ use crate::record::{Content, Record, Stamp};
 const ECS_VERSION: &str = "8.9.0";
 /// Elastic's indicator-match rules read only documents whose module is `threatintel` or begins with `ti_`.
 const MODULE: &str = "ti_cresset";
-/// What a document that is too long loses, in this order. The value stays in `threat.indicator.name`.
+/// Fields that are dropped, in this order, from an overlong document. The value remains in `threat.indicator.name`.
 const DISPENSABLE: [(&str, &str); 5] = [
     ("/threat/indicator/url", "original"),
     ("/threat/indicator", "description"),
@@ -21,7 +21,7 @@ const DISPENSABLE: [(&str, &str); 5] = [
     ("/threat/indicator", "email"),
 ];
 
-/// The document in at most `bytes_max`, if its value fits.
+/// Serialises the document in at most `bytes_max`, or returns `None` if the value does not fit.
 pub(crate) fn text(record: &Record, stamp: Stamp, bytes_max: usize) -> Option<String> {
     let mut document = document(record, stamp);
     let mut dispensable = DISPENSABLE.into_iter();
@@ -108,7 +108,7 @@ fn indicator(content: &Content) -> Value {
     indicator
 }
 
-/// ECS names the types as STIX names its observables.
+/// ECS uses the type names of STIX observables.
 fn stix_type(content: &Content) -> Option<&'static str> {
     let of_address = |address: IpAddr| if address.is_ipv4() { "ipv4-addr" } else { "ipv6-addr" };
     Some(match &content.value {

@@ -1,4 +1,4 @@
-//! Why a stream does not deliver.
+//! Errors of a SIEM stream.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use cresset_provenance::StoreError;
 use reqwest::StatusCode;
 use thiserror::Error;
 
-/// Why a stream does not deliver. It never quotes an indicator.
+/// A stream failure. Messages never quote an indicator.
 #[derive(Debug, Error)]
 #[error("{}", self.problem())]
 pub enum SiemError {
@@ -29,22 +29,22 @@ pub enum SiemError {
     Store(#[from] StoreError),
     /// The account is unknown, disabled, removed or ambiguous.
     Account(String),
-    /// The search engine refused a request.
+    /// The search engine rejected a request.
     Refused {
-        /// What was tried.
+        /// The attempted operation.
         action: &'static str,
         /// The status of the response, or of one item in it.
         status: StatusCode,
-        /// The server's type of error. Its reason is left out, because that quotes documents.
+        /// The server's error type. The accompanying reason is omitted, because it quotes documents.
         kind: Option<String>,
-        /// How long the server asks to be left alone.
+        /// The server's `Retry-After` delay.
         retry_after: Option<Duration>,
     },
-    /// The index exists with field types on which rules do not match.
+    /// The existing index has field types that detection rules cannot match.
     Mapping(String),
-    /// The response is not one of OpenSearch or Elasticsearch.
+    /// The response is not from OpenSearch or Elasticsearch.
     Response,
-    /// The syslog server did not read to the end.
+    /// The syslog server closed the connection before reading all messages.
     Interrupted(String),
 }
 
@@ -66,7 +66,7 @@ impl Diagnostic for SiemError {
                 Problem { message: format!("cannot {action}: HTTP {status}{kind}"), hint }
             }
             Self::Mapping(difference) => Problem::hinted(
-                format!("the index has another mapping, so rules can miss indicators: {difference}"),
+                format!("the index has an incompatible mapping, so rules can miss indicators: {difference}"),
                 "delete the index, and the hub creates and fills it again",
             ),
             Self::Response => Problem::hinted(
@@ -75,7 +75,7 @@ impl Diagnostic for SiemError {
             ),
             Self::Interrupted(cause) => Problem::hinted(
                 format!("the syslog server ended the connection early: {cause}"),
-                "it may want a client `certificate`",
+                "the server may require a client `certificate`",
             ),
             Self::Setting(..) | Self::Duplicate(..) | Self::Secret(..) => Problem::new(self),
         }

@@ -17,13 +17,13 @@ pub struct SiemGateway {
 }
 
 impl SiemGateway {
-    /// For a running hub. An entry with invalid settings shows in the status and does not stop the hub.
+    /// Creates the gateway. An invalid entry is reported in the status and does not stop the hub.
     pub fn new(context: &GatewayContext, configs: &[SiemConfig]) -> Self {
         let entry = |config: &SiemConfig| (config.clone(), SharedStatus::new(&context.hub, config));
         Self { context: context.clone(), entries: configs.iter().map(entry).collect() }
     }
 
-    /// How each stream is doing. It does not block.
+    /// Returns the status of each stream without blocking.
     pub fn status(&self) -> StreamList {
         StreamList { streams: self.entries.iter().map(|(_, status)| status.get()).collect() }
     }

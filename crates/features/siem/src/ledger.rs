@@ -1,4 +1,4 @@
-//! The durable state of a stream. Nothing in it is derived from a value, so an erasure leaves nothing to remove here.
+//! The durable state of a stream. It is not derived from indicator values, so erasure has nothing to remove here.
 
 use std::collections::BTreeSet;
 
@@ -18,11 +18,9 @@ const PURGE_DELAY_S: u64 = 90;
 /// Purging rewrites segments of the index.
 const PURGE_INTERVAL_S: u64 = 3_600;
 
-/// The rows of one stream.
 #[derive(Clone)]
 pub(crate) struct Ledger(KeyValues);
 
-/// The state of a stream as a whole.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Progress {
@@ -30,38 +28,38 @@ pub(crate) struct Progress {
     pub(crate) cursor: String,
     /// The last revision that may have been sent.
     pub(crate) revision: u64,
-    /// Id of the account that the configured name last stood for.
+    /// The account id that `account_setting` last resolved to.
     pub(crate) account: Option<String>,
-    /// That name. While it is configured, no other account is used.
+    /// The configured account name. While it is unchanged, the stream stays pinned to `account`.
     pub(crate) account_setting: String,
-    /// The sums of the entries.
+    /// Totals over all entries.
     pub(crate) indicators: u64,
     pub(crate) rejected: u64,
     pub(crate) purge: PurgeSchedule,
 }
 
-/// What a target has of one object.
+/// The delivery state of one object at the target.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Entry {
-    /// Ids below this may hold a value. It is raised before sending, so that an interrupted delivery can be withdrawn too.
+    /// Slots below this number may contain a value. Raised before sending, so that an interrupted delivery can be withdrawn.
     pub(crate) slots: u64,
-    /// Records that the target accepted, and rejected.
+    /// The numbers of records that the target accepted and rejected.
     pub(crate) indicators: u64,
     pub(crate) rejected: u64,
-    /// Digest of all that the selection depends on; `None` until the delivery is complete.
+    /// Digest of all inputs to the selection of indicators. `None` until the delivery is complete.
     pub(crate) inputs: Option<u64>,
     /// The values that the target is known to have.
     pub(crate) placement: Option<Placement>,
-    /// What version 0.2 stored in place of that: a digest of the version and the positions of the indicators that it sent in order.
+    /// Stored by version 0.2 instead of `placement`: a digest of the version and the positions of the sent indicators.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) selection: Option<u64>,
-    /// When the clock alone may next change the selection.
+    /// When the selection may next change merely because time has passed.
     pub(crate) expires: Option<u64>,
-    /// From when an index gets all its records again.
+    /// When all of the object's records must be resent to an index.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) refresh: Option<u64>,
-    /// From when the scores are computed again.
+    /// When the scores must be recomputed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) rescore: Option<u64>,
 }
@@ -94,7 +92,7 @@ impl Ledger {
         Ok(rows.iter().filter_map(|(name, _)| ObjectUuid::from_hex(name).ok()).collect())
     }
 
-    /// Writes the progress with entries, and removes those that are `None`: all or nothing.
+    /// Atomically writes the progress and the entries. `None` deletes an entry.
     pub(crate) fn write(
         &self,
         progress: &Progress,
@@ -120,20 +118,19 @@ impl Entry {
         }
     }
 
-    /// Whether time has passed after which the object must be read again.
+    /// Whether an expiry, refresh or rescore time has been reached.
     pub(crate) fn is_due(&self, now: u64) -> bool {
         [self.expires, self.refresh, self.rescore].into_iter().flatten().any(|time| time <= now)
     }
 }
 
 impl Progress {
-    /// Revisions follow the clock, so that they also grow across the restore of a backup.
+    /// Revisions are based on the clock, so that they keep increasing after a backup is restored.
     pub(crate) fn next_revision(&mut self, now: u64) -> u64 {
         self.revision = self.revision.saturating_add(1).max(now.saturating_mul(1_000));
         self.revision
     }
 
-    /// Keeps the sums when an entry is replaced.
     pub(crate) fn count(&mut self, before: &Entry, after: &Entry) {
         self.indicators = self.indicators.saturating_sub(before.indicators) + after.indicators;
         self.rejected = self.rejected.saturating_sub(before.rejected) + after.rejected;
@@ -150,7 +147,7 @@ impl PurgeSchedule {
         self.due.is_some_and(|due| due <= now)
     }
 
-    /// Another one follows if the last replacement was too recent for this one.
+    /// Schedules another purge if the last replacement was too recent for this purge to cover.
     pub(crate) fn record_purge(&mut self, now: u64) {
         self.purged = now;
         self.due = (now < self.replaced + PURGE_DELAY_S).then_some(now + PURGE_INTERVAL_S);

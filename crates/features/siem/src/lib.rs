@@ -1,7 +1,8 @@
 //! Indicator streams to OpenSearch, Elasticsearch and syslog.
 //!
-//! A stream keeps a target equal to what one account may use for detection. It stores no queue and no content, only which records the
-//! target has of each object. Every attempt reads the objects anew, so a withdrawal also reaches what waited for a target that was away.
+//! A stream keeps a target in sync with the indicators that one account may use for detection. It stores no queue or content, only
+//! which records the target has for each object. Every attempt rereads the objects, so withdrawals also apply to data that was
+//! pending while the target was unreachable.
 //!
 //! The crate is internal to the node: its API may change in any release.
 

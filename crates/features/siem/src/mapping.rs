@@ -19,7 +19,6 @@ const FIELDS: [(&str, &[&str]); 12] = [
     ("threat.indicator.file.hash.sha1", EXACT),
     ("threat.indicator.file.hash.sha256", EXACT),
 ];
-/// Fields that a message names.
 const NAMED_MAX: usize = 3;
 
 /// Names the fields on which rules cannot match.

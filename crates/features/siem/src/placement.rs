@@ -1,16 +1,15 @@
-//! Which slot at a target holds which value of an object, without anything that is derived from a value.
+//! Tracks which slot (record number) at a target contains which value of an object, without storing data derived from values.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// Slots by the position of their value among all values of one view of the object.
+/// Maps a value's position within a view of the object to its slot.
 pub(crate) type Slots = BTreeMap<usize, u64>;
 
-/// [`Slots`] as they are stored.
+/// The run-length encoded form of [`Slots`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Placement {
-    /// The version of the object.
     pub(crate) version: u64,
     /// Digest of the target, the version, the policy's verdict and the number of values.
     pub(crate) view: u64,

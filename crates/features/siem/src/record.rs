@@ -1,4 +1,4 @@
-//! What a target gets: one record for each value of an indicator.
+//! The records sent to a target, one per indicator value.
 
 use std::sync::Arc;
 
@@ -13,22 +13,21 @@ const COMMENT_CHARS_MAX: usize = 500;
 /// The end of the year 9999: later times have no RFC 3339 form.
 const TIME_MAX: u64 = 253_402_000_000;
 
-/// The new state of one id at a target.
+/// An update that sets or withdraws one record id at a target.
 pub(crate) struct Record {
     pub(crate) object: ObjectUuid,
-    /// Its number among the records of the object, which it keeps while it is unchanged.
+    /// The record's number within its object. It is stable while the record is unchanged.
     pub(crate) slot: u64,
-    /// `None` withdraws what the id had.
+    /// `None` withdraws the record.
     pub(crate) content: Option<Content>,
 }
 
-/// One value with its context.
 pub(crate) struct Content {
     pub(crate) value: Observable,
     /// The MISP attribute type.
     pub(crate) type_name: String,
     pub(crate) tlp: Tlp,
-    /// The hub that published it, unless that must not be named.
+    /// The publishing hub, unless it must stay anonymous.
     pub(crate) provider: Option<Arc<str>>,
     pub(crate) comment: Option<String>,
     pub(crate) modified: Option<u64>,
@@ -37,25 +36,23 @@ pub(crate) struct Content {
     pub(crate) valid_until: Option<u64>,
 }
 
-/// What makes two records the same. The time of modification is left out: by default it is that of the whole object.
+/// The fields that determine record equality. Excludes the modification time, which defaults to that of the whole object.
 pub(crate) type Identity<'a> = (&'a Observable, &'a str, Tlp, Option<&'a str>, Option<&'a str>, [Option<u64>; 3]);
 
-/// When records are sent.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stamp {
     /// POSIX seconds.
     pub(crate) time: u64,
-    /// Grows with every attempt. Of two records with one id, the one with the higher revision counts.
+    /// Increases with every attempt. For records with the same id, the higher revision wins.
     pub(crate) revision: u64,
 }
 
 impl Record {
-    /// The id is a number. One that was derived from the value would outlive an erasure, and confirm a guess of that value.
+    /// The id uses the slot number. An id derived from the value would survive erasure and could confirm a guessed value.
     pub(crate) fn id(&self) -> String {
         format!("{}_{}", self.object.hyphenated(), self.slot)
     }
 
-    /// The record that withdraws this one.
     pub(crate) const fn withdrawn(&self) -> Self {
         Self { object: self.object, slot: self.slot, content: None }
     }
@@ -70,7 +67,7 @@ impl Content {
     pub(crate) fn of(indicator: &Indicator, tlp: Tlp, provider: Option<&Arc<str>>) -> impl Iterator<Item = Self> {
         let has_port = indicator.observables.iter().any(|value| matches!(value, Observable::Service(..)));
         let is_matchable = move |value: &&Observable| match value {
-            // The host is stated beside its service, whose record has both.
+            // Skip the bare host, because the service's record contains both host and port.
             Observable::Address(_) | Observable::Domain(_) if has_port => false,
             // In `filename|sha256` the name is often that of a harmless program.
             Observable::FileName(_) if indicator.observables.len() > 1 => false,
@@ -96,7 +93,7 @@ impl Content {
         (&self.value, self.type_name.as_str(), self.tlp, self.provider.as_deref(), self.comment.as_deref(), times)
     }
 
-    /// The algorithm, if the value is the digest of a file's content. JA3 and certificate fingerprints look the same, but are not.
+    /// Returns the algorithm if the value is a file hash. JA3 and certificate fingerprints only look like file hashes.
     pub(crate) fn file_hash(&self) -> Option<&str> {
         match self.type_name.trim_start_matches("filename|") {
             "malware-sample" => Some("md5"),

@@ -19,21 +19,20 @@ use crate::error::SiemError;
 use crate::record::{Record, Stamp};
 use crate::{ecs, mapping};
 
-/// Settings and mappings of the index.
 const TEMPLATE: &str = include_str!("template.json");
-/// Above the templates that the servers ship.
+/// Higher than the priority of the servers' built-in templates.
 const TEMPLATE_PRIORITY: u32 = 500;
 const INDEX_BYTES_MAX: usize = 200;
 /// A request is full at this size, which stays below the 1 MiB that proxies commonly allow.
 const BULK_BYTES: usize = 900 << 10;
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
-/// A merge goes on at the server when nobody waits for it.
+/// A short timeout is enough, because the server continues the merge after the client disconnects.
 const MERGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often items are sent again at once that a busy server turned away, and the pause before.
+/// Retry count and delay for items that a busy server rejected.
 const BUSY_RETRIES_MAX: usize = 2;
 const BUSY_PAUSE: Duration = Duration::from_millis(500);
-/// Errors that are the fault of one document, so that sending it again is useless.
+/// Errors caused by the document itself, which a retry cannot fix.
 const DOCUMENT_ERRORS: [&str; 4] = [
     "mapper_parsing_exception",
     "document_parsing_exception",
@@ -42,7 +41,6 @@ const DOCUMENT_ERRORS: [&str; 4] = [
 ];
 const ERROR_TYPE_CHARS_MAX: usize = 80;
 
-/// One index of one server.
 pub(crate) struct SearchEngine {
     remote: Remote,
     index: String,
@@ -90,7 +88,7 @@ impl SearchEngine {
         Ok(Self { remote, index: index.to_owned(), authorization: authorization(config)? })
     }
 
-    /// The server's id of the index, which is new when somebody has deleted it; `None` if there is no index.
+    /// Returns the index's UUID, which changes when the index is recreated, or `None` if there is no index.
     pub(crate) async fn index_id(&self) -> Result<Option<String>, SiemError> {
         let request = self.request(Method::GET, &format!("{}/_settings/index.uuid", self.index), None);
         let response = self.remote.send(request, RESPONSE_BYTES_MAX).await?;
@@ -121,11 +119,11 @@ impl SearchEngine {
         self.index_id().await?.ok_or(SiemError::Response)
     }
 
-    /// The fields that the index maps so that rules cannot match them. `None` also without an index, or without the right to ask.
+    /// Describes fields whose mapping prevents rule matches. Also returns `None` if the index is missing or the request is denied.
     pub(crate) async fn mapping_problem(&self) -> Result<Option<String>, SiemError> {
         let request = self.request(Method::GET, &format!("{}/_mapping", self.index), None);
         let response = self.remote.send(request, RESPONSE_BYTES_MAX).await?;
-        // A proxy that forbids this request must not hold up withdrawals.
+        // A proxy that denies this request must not block withdrawals.
         if !response.status.is_success() {
             return Ok(None);
         }
@@ -166,7 +164,7 @@ impl SearchEngine {
         }
     }
 
-    /// One request, repeated for the items that a busy server turns away. Returns the indicators that the mapping rejects.
+    /// Sends one bulk request and retries throttled items. Returns the records that the mapping rejects.
     async fn bulk<'r>(&self, mut items: Vec<(&'r Record, String)>) -> Result<Vec<&'r Record>, SiemError> {
         const ACTION: &str = "index documents";
         let mut rejected = Vec::new();
@@ -189,7 +187,7 @@ impl SearchEngine {
                     _ if status.is_success() => {}
                     StatusCode::BAD_REQUEST if is_rejected && record.content.is_some() => rejected.push(record),
                     StatusCode::TOO_MANY_REQUESTS if retries < BUSY_RETRIES_MAX => busy.push((record, lines)),
-                    // Also a version conflict: to accept it might lose a withdrawal.
+                    // This includes version conflicts, because ignoring one could lose a withdrawal.
                     _ => return Err(SiemError::Refused { action: ACTION, status, kind, retry_after: None }),
                 }
             }
@@ -211,7 +209,6 @@ impl SearchEngine {
     }
 }
 
-/// The two lines of a record in a bulk request.
 fn lines(record: &Record, stamp: Stamp) -> String {
     let action = json!({ "index": { "_id": record.id(), "version": stamp.revision, "version_type": "external_gte" } });
     format!("{action}\n{}\n", ecs::document(record, stamp))
@@ -239,7 +236,8 @@ fn authorization(config: &SiemConfig) -> Result<Option<HeaderValue>, SiemError> 
         (None, Some(whole)) if whole.contains(' ') => whole.to_string(),
         (None, Some(key)) => format!("ApiKey {}", *key),
     };
-    let mut value = HeaderValue::try_from(value).map_err(|_| SiemError::Setting("`key_file` holds an invalid key"))?;
+    let mut value =
+        HeaderValue::try_from(value).map_err(|_| SiemError::Setting("`key_file` contains an invalid key"))?;
     value.set_sensitive(true);
     Ok(Some(value))
 }

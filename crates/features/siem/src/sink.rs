@@ -1,4 +1,4 @@
-//! A target of either kind.
+//! A common interface to search engines and syslog servers.
 
 use crate::config::SiemConfig;
 use crate::error::SiemError;
@@ -11,7 +11,7 @@ pub fn check(config: &SiemConfig) -> Result<(), SiemError> {
     Sink::new(config, None).map(drop)
 }
 
-/// Checks that the server of an entry answers, accepts the credentials and has no unsuitable index. Nothing changes there.
+/// Checks, without changing anything, that the server responds, accepts the credentials and has no incompatible index.
 pub async fn probe(config: &SiemConfig) -> Result<(), SiemError> {
     match Sink::new(config, None)? {
         Sink::Search(engine) => {
@@ -28,7 +28,7 @@ pub(crate) enum Sink {
 }
 
 impl Sink {
-    /// `hostname` is this hub's.
+    /// `hostname` is this hub's host name.
     pub(crate) fn new(config: &SiemConfig, hostname: Option<String>) -> Result<Self, SiemError> {
         if config.is_syslog() {
             Syslog::new(config, hostname).map(Self::Syslog)
@@ -37,7 +37,7 @@ impl Sink {
         }
     }
 
-    /// Makes the target ready, and returns what identifies its contents: when that changes, it needs everything again.
+    /// Prepares the target and returns its identity. If the identity changes, all records must be resent.
     pub(crate) async fn prepare(&self, config: &SiemConfig) -> Result<String, SiemError> {
         match self {
             Self::Search(engine) => engine.prepare().await,
@@ -45,7 +45,7 @@ impl Sink {
         }
     }
 
-    /// The fields that an index maps so that rules cannot match them.
+    /// Describes index fields whose mapping prevents rule matches.
     pub(crate) async fn mapping_problem(&self) -> Result<Option<String>, SiemError> {
         match self {
             Self::Search(engine) => engine.mapping_problem().await,
@@ -53,7 +53,7 @@ impl Sink {
         }
     }
 
-    /// Delivers all records but the returned ones, which the target will never accept.
+    /// Delivers the records and returns those that the target permanently rejects.
     pub(crate) async fn send<'r>(&self, records: &'r [Record], stamp: Stamp) -> Result<Vec<&'r Record>, SiemError> {
         match self {
             Self::Search(engine) => engine.send(records, stamp).await,
@@ -61,7 +61,7 @@ impl Sink {
         }
     }
 
-    /// Takes replaced records off the target's disk, if it can do that.
+    /// Removes replaced records from the target's disk, if supported.
     pub(crate) async fn purge(&self) -> Result<(), SiemError> {
         match self {
             Self::Search(engine) => engine.purge().await,

@@ -19,12 +19,12 @@ use crate::placement::{Placement, Slots};
 use crate::record::{Content, Identity, Record};
 
 const DAY_S: u64 = 86_400;
-/// Elastic's indicator-match rules ignore documents older than 30 days. An index gets each again after one to two such periods, spread
-/// by object, which leaves two weeks for an outage.
+/// Elastic's indicator-match rules ignore documents older than 30 days. Documents are resent after one to two times this many days,
+/// staggered by object, which leaves a two-week margin for outages.
 const REFRESH_DAYS: u64 = 7;
 /// Documents of version 0.2 lack `event.module`. They are refreshed by the first daily sweep, not all at once during the upgrade.
 const UPGRADE_REFRESH_S: u64 = 3_600;
-/// Nothing tells which scores a withdrawn object supported, so the daily sweep computes all again.
+/// The scores that a withdrawn object contributed to are not tracked, so the daily sweep recomputes all scores.
 const RESCORE_S: u64 = DAY_S / 2;
 
 /// Selects indicators as the block lists do.
@@ -38,15 +38,14 @@ pub(crate) struct Source<'a> {
     pub(crate) target: &'a str,
 }
 
-/// How to bring the target up to date with one object.
 #[derive(Default)]
 pub(crate) struct Plan {
     /// The entry once the records are delivered.
     pub(crate) after: Option<Entry>,
-    /// The values that the target has whether or not they are.
+    /// The values that the target has even if the delivery fails.
     pub(crate) kept: Option<Placement>,
     pub(crate) records: Vec<Record>,
-    /// Whether a value may leave the target.
+    /// Whether delivery may remove a value from the target.
     pub(crate) removes: bool,
     /// Objects whose scores may have changed with this one.
     pub(crate) related: BTreeSet<ObjectUuid>,
@@ -69,7 +68,7 @@ impl Plan {
 }
 
 impl Source<'_> {
-    /// With `is_stale`, the object is read even if nothing of its own has changed.
+    /// Plans the update for one object. `is_stale` forces a reread even if the object itself is unchanged.
     pub(crate) fn compare(&self, object: ObjectUuid, before: &Entry, is_stale: bool) -> Result<Plan, StoreError> {
         let hidden = || Ok(Plan::withdrawal(object, before));
         let Some(handle) = self.reader.current(&object)? else { return hidden() };
@@ -154,7 +153,7 @@ impl Source<'_> {
         })
     }
 
-    /// The slots of those values to send that the target has already.
+    /// Returns the slots of the selected values that the target already has.
     fn kept(
         &self,
         authorised: &AuthorisedView,
@@ -163,7 +162,7 @@ impl Source<'_> {
         before: &Entry,
     ) -> Result<Slots, StoreError> {
         let wanted = values.iter().enumerate().filter(|(_, value)| sent.contains(&value.indicator));
-        // Nothing says which values were rejected.
+        // Resend everything, because the entry does not record which values were rejected.
         if before.rejected > 0 {
             return Ok(Slots::new());
         }
@@ -187,7 +186,7 @@ impl Source<'_> {
         Ok(wanted.filter_map(|(at, value)| Some((at, held.get_mut(&value.content.identity())?.pop()?))).collect())
     }
 
-    /// The values that a placement refers to; none if that version was erased, or looks different today.
+    /// Returns the values that a placement refers to, or none if that version was erased or its view has changed.
     fn earlier_values(&self, object: &ObjectUuid, placement: &Placement) -> Result<Vec<Value>, StoreError> {
         for handle in self.reader.versions(object)?.iter().filter(|it| it.object.version.0 == placement.version) {
             let Some(authorised) = self.reader.open_superseded(handle)? else { continue };
@@ -201,7 +200,7 @@ impl Source<'_> {
         Ok(Vec::new())
     }
 
-    /// They depend on the view alone, so that a position means the same value at any time and under any setting.
+    /// Lists a view's values. The list depends only on the view, so positions are stable across time and settings.
     fn values<'i>(&self, authorised: &AuthorisedView, all: impl Iterator<Item = &'i Indicator>) -> Vec<Value> {
         let origin = Some(&authorised.handle().origin).filter(|_| !authorised.grant().is_anonymous());
         let provider: Option<Arc<str>> = origin.and_then(|hub| self.hub.name_of(hub)).map(Arc::from);
@@ -217,13 +216,13 @@ impl Source<'_> {
         indicator.to_detect && listed_tlp(indicator) <= self.config.tlp
     }
 
-    /// The number of values guards against a later release that reads others from the same version.
+    /// A digest of the view. It includes the value count, in case a later release extracts different values.
     fn view(&self, authorised: &AuthorisedView, values: &[Value]) -> u64 {
         let version = self.version(authorised.handle(), authorised.grant().digest());
         digest(&[version.as_bytes(), &(values.len() as u64).to_be_bytes()])
     }
 
-    /// Names what the account sees of a version, for this target.
+    /// A string that identifies the target, the object version and the access grant.
     fn version(&self, handle: &ObjectHandle, grant: u64) -> String {
         let object = &handle.object;
         format!("{} {} {} {} {grant}\n", self.target, object.version.0, object.log, object.index.0)

@@ -1,4 +1,4 @@
-//! What the operator sees of the streams.
+//! Stream status for operators.
 
 use std::sync::Arc;
 
@@ -21,18 +21,18 @@ pub struct StreamList {
     pub streams: Vec<StreamStatus>,
 }
 
-/// How one stream is doing.
+/// The status of one stream.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct StreamStatus {
-    /// Its name in the configuration.
+    /// The stream's name in the configuration.
     pub name: String,
     /// The server, with the index of a search engine.
     pub destination: String,
     /// The configured account.
     pub account: String,
-    /// Values that the target has.
+    /// The number of values at the target.
     pub indicators: u64,
-    /// Values that its mapping rejected.
+    /// The number of values that the index mapping rejected.
     pub rejected: u64,
     /// Changes of objects that are not yet compared with the target.
     pub backlog: u64,
@@ -43,21 +43,21 @@ pub struct StreamStatus {
     /// Why the last attempt failed.
     #[serde(default, with = "cresset_gateway::problem_text")]
     pub error: Option<Problem>,
-    /// The fields that the index maps so that rules cannot match them.
+    /// Index fields whose mapping prevents rule matches.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mapping: Option<String>,
 }
 
-/// The status of a stream, as the stream, the runner and the gateway share it.
+/// Stream status shared by the stream, the connector runner and the gateway.
 #[derive(Clone)]
 pub(crate) struct SharedStatus {
     pub(crate) handle: Handle,
-    /// Without what the handle knows.
+    /// The status, except for the last success and error, which `handle` tracks.
     own: Arc<Mutex<StreamStatus>>,
 }
 
 impl StreamStatus {
-    /// What needs the operator's attention.
+    /// Returns a problem that needs the operator's attention, if any.
     pub fn problem(&self) -> Option<Problem> {
         let rejected = || {
             let message = format!("the mapping of the index rejects {} indicators", self.rejected);

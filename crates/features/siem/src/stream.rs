@@ -21,16 +21,13 @@ use crate::source::{Plan, Source};
 use crate::status::SharedStatus;
 use crate::sweep::{Change, Sweep};
 
-/// Changes that are handled at a time.
 const FEED_PAGE: usize = 1_024;
-/// Changes that are counted for the backlog at a time.
 const COUNT_PAGE: usize = 16_384;
-/// A batch is full at this many records. It always has whole objects.
+/// A batch is full at this many records. An object is never split across batches.
 const BATCH_RECORDS: usize = 5_000;
-/// How often the target is checked, so that wrong credentials and a deleted index show while there is nothing to send.
+/// How often the target is checked, to detect wrong credentials or a deleted index while idle.
 const CHECK_INTERVAL_S: u64 = 60;
 
-/// The background work for one `[[siem]]` entry.
 pub(crate) struct Stream {
     config: SiemConfig,
     context: GatewayContext,
@@ -46,20 +43,19 @@ pub(crate) struct Stream {
 
 struct Target {
     sink: Sink,
-    /// Identifies its contents.
+    /// Changes when the target needs all records again.
     id: String,
     checked: u64,
 }
 
-/// Records, and the changes to the entries of their objects.
 #[derive(Default)]
 struct Batch {
     records: Vec<Record>,
-    /// The entries while the records are under way.
+    /// The entries to store while the records are in flight.
     in_doubt: Vec<(ObjectUuid, Option<Entry>)>,
     /// The entries before and after delivery.
     entries: BTreeMap<ObjectUuid, (Entry, Option<Entry>)>,
-    /// Whether a value may leave the target.
+    /// Whether delivery may remove a value from the target.
     removes: bool,
 }
 
@@ -107,7 +103,7 @@ impl Stream {
         }
     }
 
-    /// Delivers a page of changes and a page of a sweep, and returns whether there is more to do at once. It can be dropped at any point.
+    /// Delivers one page of changes and one page of the sweep. Returns whether more work is ready. Cancel-safe.
     pub(crate) async fn advance(&mut self) -> Result<bool, SiemError> {
         let outcome = self.deliver().await;
         if matches!(outcome, Err(SiemError::Store(_))) {
@@ -159,7 +155,7 @@ impl Stream {
         if has_account || more { Ok(more) } else { Err(SiemError::Account(self.config.account.clone())) }
     }
 
-    /// The target, checked recently. Any failure drops it.
+    /// Returns the cached target if it was checked recently, and otherwise reconnects. Any failure discards the cache.
     async fn connect(&mut self) -> Result<Target, SiemError> {
         let now = self.context.hub.now().0;
         if let Some(target) = self.target.take().filter(|target| now.abs_diff(target.checked) < CHECK_INTERVAL_S) {
@@ -181,7 +177,7 @@ impl Stream {
         account.is_enabled().then(|| account.principal())
     }
 
-    /// Takes objects until a batch is full. Each batch has a reader of its own, and so the policy of that moment.
+    /// Consumes `objects` until a batch is full. Each batch uses a new reader, and therefore the current policy.
     fn compare(
         &mut self,
         principal: Option<Principal>,
@@ -226,7 +222,7 @@ impl Stream {
         Ok(batch)
     }
 
-    /// Records what may reach the target, sends it, and records what did.
+    /// Records the in-flight state, sends the batch, and then records the result.
     async fn send(&self, sink: &Sink, batch: Batch, progress: &mut Progress) -> Result<(), SiemError> {
         let Batch { records, in_doubt, mut entries, removes } = batch;
         if !records.is_empty() {

@@ -1,5 +1,5 @@
-//! Finds the objects to compare that the change feed does not report: single ones after a sighting or at a time, and all of them after
-//! a new policy, roster, guard or account, an embargo that ends, an index that was deleted, and once a day.
+//! Schedules comparisons that the change feed does not trigger. Single objects are compared after a sighting or at a set time. A
+//! full pass runs daily, after a change of policy, roster, guard or account, when an embargo ends, and if the index was deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -10,19 +10,18 @@ use cresset_provenance::StoreError;
 
 use crate::ledger::Ledger;
 
-/// Objects that are compared at a time.
 const PAGE: usize = 512;
-/// A rule that reads the clock asks for one pass after another. The pause between two is a multiple of the time that the last one took.
+/// A time-dependent rule would trigger passes continuously, so pause for this multiple of the last pass's duration.
 const PAUSE_FACTOR: u32 = 4;
 const PAUSE_MAX: Duration = Duration::from_secs(120);
-/// Later times are not remembered: the daily pass meets them again.
+/// Timers beyond this horizon are not kept, because a daily pass sets them again.
 const HORIZON_S: u64 = 2 * 86_400;
 
-/// Decides when to pass over all objects, and how far a pass has got. It is not durable: every start begins with a pass.
+/// Schedules full passes and tracks their progress. Kept in memory only, so every start begins with a pass.
 #[derive(Default)]
 pub(crate) struct Sweep {
     is_wanted: bool,
-    /// The next object and the start of a pass under way.
+    /// The next object and the start time of the running pass.
     running: Option<(ObjectUuid, Instant)>,
     not_before: Option<Instant>,
     has_observed: bool,
@@ -34,13 +33,13 @@ pub(crate) struct Sweep {
     timers: BTreeSet<(u64, ObjectUuid)>,
     /// Single objects to compare, each with whether its scores are stale.
     requested: BTreeMap<ObjectUuid, bool>,
-    /// Those of them that are being delivered.
+    /// The requested objects that are being delivered.
     taken: BTreeMap<ObjectUuid, bool>,
     /// The objects that last had a value with a false-positive or expiry report.
     disputed: BTreeSet<ObjectUuid>,
 }
 
-/// What has changed for the account since the last look.
+/// What has changed for the account since the last check.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Change {
     Nothing,
@@ -53,18 +52,16 @@ impl Sweep {
         Self { is_wanted: true, ..Self::default() }
     }
 
-    /// Requests a pass if the target is another one than before.
     pub(crate) fn observe_target(&mut self, id: &str) {
         self.is_wanted |= self.target != id;
         id.clone_into(&mut self.target);
     }
 
-    /// Requests a pass if the guard against benign values is another one than before.
+    /// Requests a pass if the allowlist of benign values has changed.
     pub(crate) fn observe_guard(&mut self, generation: u64) {
         self.is_wanted |= self.guard.replace(generation).is_some_and(|before| before != generation);
     }
 
-    /// Requests an object at a time.
     pub(crate) fn request_at(&mut self, object: ObjectUuid, time: u64, now: u64) {
         if time < now + HORIZON_S {
             self.timers.insert((time.max(now + 1), object));
@@ -76,8 +73,8 @@ impl Sweep {
         self.requested.extend(objects.into_iter().map(|object| (object, true)));
     }
 
-    /// Requests the objects whose sightings changed, or a pass if any object may look different now. Call it with each reader before
-    /// that reads: the checkpoint then learns of the embargoes and retention limits that the reader meets.
+    /// Requests the objects whose sightings changed, or a pass if any object's visibility may have changed. Call this before using
+    /// each new reader, so that the checkpoint records the embargoes and retention limits that the reader encounters.
     pub(crate) fn observe(&mut self, reader: Option<&Reader<'_>>) -> Result<Change, StoreError> {
         // The first pass has read nothing yet.
         let has_observed = std::mem::replace(&mut self.has_observed, true);
@@ -96,7 +93,7 @@ impl Sweep {
         Ok(change)
     }
 
-    /// A report on a value, or its end, concerns every object that has the value.
+    /// Adding or removing a report on a value affects every object that contains the value.
     pub(crate) fn observe_disputes(&mut self, disputed: &BTreeSet<ObjectUuid>, change: Change) {
         let before = std::mem::replace(&mut self.disputed, disputed.clone());
         if change == Change::Objects {
@@ -115,7 +112,7 @@ impl Sweep {
         }
     }
 
-    /// The next single objects. They are returned again until [`Self::advance`].
+    /// Returns the next individually requested objects. They are returned again until [`Self::advance`] is called.
     pub(crate) fn single_objects(&mut self, now: u64) -> Vec<ObjectUuid> {
         let later = self.timers.split_off(&(now + 1, *ALL_OBJECTS.start()));
         let due = std::mem::replace(&mut self.timers, later);
@@ -132,7 +129,6 @@ impl Sweep {
         self.taken.get(object) == Some(&true)
     }
 
-    /// Whether there is more to compare at once.
     pub(crate) fn has_more(&self) -> bool {
         self.running.is_some() || !self.requested.is_empty()
     }
@@ -141,7 +137,7 @@ impl Sweep {
         self.is_wanted || self.running.is_some()
     }
 
-    /// The next objects that are stored or that the target has; none between passes. Follow with [`Self::advance`] once they are delivered.
+    /// Returns the pass's next page of stored or delivered objects, empty between passes. Call [`Self::advance`] after delivery.
     pub(crate) fn page(&mut self, access: &Access, ledger: &Ledger) -> Result<BTreeSet<ObjectUuid>, StoreError> {
         if self.is_wanted && self.running.is_none() && self.not_before.is_none_or(|at| at <= Instant::now()) {
             (self.is_wanted, self.running) = (false, Some((*ALL_OBJECTS.start(), Instant::now())));

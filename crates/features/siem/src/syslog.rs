@@ -1,7 +1,7 @@
 //! Syslog (RFC 5424) over TLS (RFC 5425).
 //!
-//! Syslog has no acknowledgements. The nearest thing is the orderly end of a connection, which the server answers only after it has read
-//! everything (RFC 5425 section 4.4), so each batch has a connection of its own.
+//! Syslog has no acknowledgements, but a server completes an orderly shutdown only after reading everything (RFC 5425 section 4.4).
+//! Each batch therefore uses its own connection.
 
 use std::io::{self, ErrorKind};
 use std::time::Duration;
@@ -23,12 +23,11 @@ const PRIORITY: u8 = 16 * 8 + 5;
 /// rsyslog's default. It splits a longer message.
 const MESSAGE_BYTES_MAX: usize = 8_096;
 const MESSAGES_PER_WRITE: usize = 100;
-/// For each write, and for the server's end of the connection.
+/// Timeout for each write, and for the server to close the connection.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// With TLS 1.3 a server rejects a client after the handshake. That must not be mistaken for its answer to our end of the connection.
+/// A TLS 1.3 server rejects a client only after the handshake. Wait for that, so as not to mistake it for an orderly close.
 const REJECTION_WAIT: Duration = Duration::from_millis(300);
 
-/// One server.
 pub(crate) struct Syslog {
     endpoint: TlsEndpoint,
     format: MessageFormat,
@@ -78,7 +77,7 @@ impl Syslog {
         within_timeout(async {
             match stream.read(&mut [0]).await {
                 Ok(0) => Ok(()),
-                Ok(_) => Err(io::Error::other("it answers in another protocol")),
+                Ok(_) => Err(io::Error::other("the server uses another protocol")),
                 // Many servers close without a TLS alert. With unread data they would reset the connection.
                 Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(()),
                 Err(error) => Err(error),
@@ -87,12 +86,12 @@ impl Syslog {
         .await
     }
 
-    /// Each message begins with its length in bytes, so that no content can end it.
+    /// Prefixes each message with its length in bytes, so that its content cannot break the framing.
     fn frames(&self, records: &[Record], stamp: Stamp) -> String {
         let fitted = |record: &Record| {
             self.message(record, stamp).or_else(|| {
                 tracing::warn!(record = record.id(), "a value is too long for syslog, and is not sent");
-                // Its id may hold an older value.
+                // Withdraw the id instead, because it may contain an older value.
                 self.message(&record.withdrawn(), stamp)
             })
         };

@@ -1,4 +1,4 @@
-//! What is fit for detection changes with time, sightings and other objects, and the index follows.
+//! Tests that the index follows changes caused by time, sightings and other objects.
 
 use cresset_hub::text::time;
 use cresset_interop::sightings::{Sighting, SightingKind};
@@ -26,7 +26,7 @@ async fn publish_now(hub: &TestGateway, number: u8, domains: &[&str]) {
     publish(hub, event).await;
 }
 
-/// The stream's own account reports on the first attribute of an event.
+/// Reports a sighting of an event's first attribute as the stream's account.
 fn report(hub: &TestGateway, number: u8, kind: SightingKind) {
     let id = |number| ObjectUuid::parse_hyphenated(&uuid(number)).unwrap();
     let seen = hub.context.hub.now();

@@ -1,4 +1,4 @@
-//! The part of OpenSearch's API that a stream uses, with external versions and faults.
+//! A mock of the OpenSearch API that streams use, with external versioning and fault injection.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,18 +17,18 @@ pub(super) struct Engine {
     pub(super) exists: bool,
     pub(super) created: usize,
     pub(super) documents: BTreeMap<String, (u64, Value)>,
-    /// Every line that it was ever sent.
+    /// All received lines.
     pub(super) received: Vec<String>,
     pub(super) merges: usize,
     pub(super) is_away: bool,
-    /// It applies bulk requests, but the responses are lost.
+    /// Whether bulk requests are applied but their responses are lost.
     pub(super) loses_responses: bool,
-    /// The next items get 429.
+    /// The number of upcoming items to reject with status 429.
     pub(super) busy_items: usize,
     /// The mapping rejects documents with this text.
     pub(super) rejects: Option<&'static str>,
     pub(super) authorization: Option<&'static str>,
-    /// Those of an index that the hub did not create.
+    /// The mappings of a pre-existing index.
     pub(super) mappings: Option<Value>,
 }
 

@@ -55,7 +55,7 @@ fn withdraw(hub: &TestGateway, number: u8, class: Class) {
     tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
 }
 
-/// One stream, driven step by step. A new one on the same hub is what a restart leaves.
+/// A stream that the test drives step by step. Creating another on the same hub simulates a restart.
 struct Driven {
     gateway: SiemGateway,
     handle: Handle,
