@@ -14,7 +14,7 @@ use crate::export::ExportStatus;
 use crate::import::ImportStatus;
 use crate::service::{PartnerStatus, TransferStatus};
 
-/// Entries of each list that the text shows; `--json` has more.
+/// Maximum entries per list in the text output. `--json` shows more.
 const SHOWN_MAX: usize = 10;
 
 /// The examples that `--help` shows.
@@ -31,13 +31,13 @@ pub const EXAMPLES: &[&str] = &[
 pub enum TransferCommand {
     /// Write the public key to which a sender encrypts files for this hub, and print its fingerprint.
     Key {
-        /// The file to give to the sender. It always gets the same key.
+        /// The key file to give to the sender. Repeating the command writes the same key.
         #[arg(long, short, value_name = "FILE")]
         out: PathBuf,
     },
     /// Show the partners, and for each transfer its last file and what is missing, set aside or skipped.
     Status,
-    /// Send today's state of everything that was in the files from a number on.
+    /// Resend the current state of all objects in the files from a given number onwards.
     Resend {
         /// The name of the outgoing transfer, or the hub id of its receiver.
         name: String,
@@ -45,15 +45,15 @@ pub enum TransferCommand {
         #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
         from: u64,
     },
-    /// Go on importing after a log of the partner has shown two histories.
+    /// Resume an import that stopped because one of the partner's logs has forked.
     Resume {
         /// The partner's name in the roster.
         partner: String,
-        /// Why. It is kept with the evidence.
+        /// The reason for resuming, which is stored with the evidence.
         #[arg(long, value_name = "TEXT")]
         reason: String,
     },
-    /// Import a partner's roster or suspension. No object crosses to or from a hub that its officers have suspended or removed.
+    /// Import a partner's roster or suspension. No objects are exchanged with a hub that the partner has suspended or removed.
     ImportRoster {
         /// The partner's name in the roster.
         partner: String,
@@ -77,20 +77,23 @@ pub fn run(client: &Client, command: &TransferCommand, output: Output) -> Outcom
             let request = ResendRequest { name: name.clone(), from: *from };
             let answer: ExportStatus = client.post("/v1/transfers/resend", &request)?;
             output.finish(&answer, |answer| {
-                format!("{} gets today's state of what the files from {from} on had.", clean(&answer.target.name))
+                format!(
+                    "Resending to {} the current state of all objects from file {from} onwards.",
+                    clean(&answer.target.name)
+                )
             })
         }
         TransferCommand::Resume { partner, reason } => {
             let request = ResumeRequest { partner: partner.clone(), reason: reason.clone() };
             let answer: ImportStatus = client.post("/v1/transfers/resume", &request)?;
-            output.finish(&answer, |_| format!("The import from {} goes on.", clean(partner)))
+            output.finish(&answer, |_| format!("Resumed the import from {}.", clean(partner)))
         }
         TransferCommand::ImportRoster { partner, file } => {
             let path = format!("/v1/transfers/{}/roster", percent_encode(partner));
             let status: ImportStatus =
                 client.upload(&path, Query::default(), files::read(file, ROSTER_CHAIN_BYTES_MAX)?)?;
             output.finish(&status, |status| match &status.paused {
-                Some(reason) => format!("Imported. No object crosses: {}", clean(reason)),
+                Some(reason) => format!("Imported. No objects are transferred: {}", clean(reason)),
                 None => format!("Imported. The hub that sends for {} is not suspended.", clean(partner)),
             })
         }
@@ -102,7 +105,7 @@ fn status(status: &TransferStatus) -> String {
     parts.extend(status.incoming.iter().map(incoming).chain(status.outgoing.iter().map(outgoing)));
     if status.incoming.is_empty() && status.outgoing.is_empty() {
         parts.push(
-            "This hub has no transfer. [[transfer_in]] or [[transfer_out]] in its configuration adds one.".into(),
+            "No transfer is configured. Add a [[transfer_in]] or [[transfer_out]] section to the configuration.".into(),
         );
     }
     parts.join("\n")
@@ -133,7 +136,7 @@ fn incoming(import: &ImportStatus) -> String {
         let mut gaps = Vec::from_iter(missing.gaps.iter().take(SHOWN_MAX).map(gap));
         gaps.extend((missing.gaps.len() > SHOWN_MAX).then(|| format!("and more, {} in all", missing.files)));
         table.row(["missing", &gaps.join(", ")]);
-        // Outside the table, which would wrap it.
+        // Print the command outside the table, which would wrap it.
         commands += &format!("  Ask the operator of {} to run:\n    {}\n", clean(&missing.sender), missing.resend);
     }
     for file in import.waiting.iter().take(SHOWN_MAX) {
@@ -151,7 +154,7 @@ fn incoming(import: &ImportStatus) -> String {
         hint.iter().for_each(|hint| table.row(["", &format!("hint: {hint}")]));
     }
     for fork in &import.forks {
-        let end = fork.resumed.as_ref().map(|by| format!("; user {} went on: {}", by.user, by.reason));
+        let end = fork.resumed.as_ref().map(|by| format!("; resumed by user {}: {}", by.user, by.reason));
         let found = format!("{} at {}, in its first {} leaves: {}", fork.origin, time(fork.time), fork.size, fork.file);
         table.row(["fork", &format!("{found}{}", end.unwrap_or_default())]);
     }
@@ -171,7 +174,7 @@ fn outgoing(export: &ExportStatus) -> String {
     table.row(["sent", &counts(export.files, export.sent, export.withdrawn)]);
     export.resending_from.iter().for_each(|from| table.row(["resending", &format!("from file {from}")]));
     if let Some(at) = export.restored {
-        let caveat = "a receiver of release 0.3.0 may miss withdrawals of what crossed after the backup";
+        let caveat = "a receiver of release 0.3.0 may miss withdrawals of objects sent after the backup";
         table.row(["restored", &format!("{}; {caveat}", time(at))]);
     }
     format!("To {}: {}\n{}", clean(&export.target.name), clean(&export.directory), table.render())

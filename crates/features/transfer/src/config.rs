@@ -12,9 +12,9 @@ use thiserror::Error;
 pub struct ImportConfig {
     /// The partner's name in the roster.
     pub partner: String,
-    /// Where its files arrive.
+    /// The directory in which the partner's files arrive.
     pub directory: PathBuf,
-    /// Name or id of the sharing group that gets TLP:AMBER. Without one, that stays at this hub.
+    /// Name or id of the sharing group that receives imported TLP:AMBER data. If unset, that data stays at this hub.
     pub amber_to: Option<String>,
     /// Seconds without a file after which operators are warned; 0 for never.
     #[serde(default = "warn_after", deserialize_with = "cresset_hub::duration::deserialize")]
@@ -26,7 +26,7 @@ const fn warn_after() -> u64 {
     1_800
 }
 
-/// A section that cannot be used.
+/// An invalid `[[transfer_in]]` section.
 #[derive(Debug, Error)]
 #[error("[[transfer_in]] `{partner}`: {problem}")]
 pub struct ImportConfigError {
@@ -43,9 +43,12 @@ pub fn check_imports<'a>(
     let mut directories = Vec::from_iter(outgoing);
     for ImportConfig { partner, directory, .. } in imports {
         let problems = [
-            (!is_role(partner), "`partner` takes the name in the roster: lower-case letters, digits and inner hyphens"),
+            (
+                !is_role(partner),
+                "`partner` must be the name in the roster: lower-case letters, digits and inner hyphens",
+            ),
             (partners.contains(&partner), "another [[transfer_in]] has this partner"),
-            // Each would set the other's files aside.
+            // Transfers that share a directory would reject each other's files.
             (directories.contains(&directory), "another transfer uses its `directory`"),
         ];
         if let Some((_, problem)) = problems.into_iter().find(|(applies, _)| *applies) {
@@ -72,7 +75,7 @@ mod tests {
             check_imports(&imports, [&outgoing]).err().map(|error| error.to_string()).unwrap_or_default()
         };
         assert_eq!(check(&[("north", "/in/north"), ("south", "/in/south")]), "");
-        assert!(check(&[("North", "/in")]).contains("`North`: `partner` takes"));
+        assert!(check(&[("North", "/in")]).contains("`North`: `partner` must"));
         assert!(check(&[("north", "/a"), ("north", "/b")]).contains("has this partner"));
         assert!(check(&[("north", "/a"), ("south", "/a/")]).contains("`south`: another transfer uses"));
         assert!(check(&[("north", "/out/.")]).contains("another transfer uses"));

@@ -18,13 +18,11 @@ use crate::service::{TransferStatus, Transfers};
 /// The public key to which senders encrypt their files for this hub.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct KeyAnswer {
-    /// What the two operators compare.
+    /// The fingerprint that both operators compare to verify the key.
     pub(crate) fingerprint: String,
-    /// The text of the key file.
     pub(crate) key: String,
 }
 
-/// An order to send again.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ResendRequest {
@@ -34,13 +32,10 @@ pub(crate) struct ResendRequest {
     pub(crate) from: u64,
 }
 
-/// An order to go on importing after a fork.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ResumeRequest {
-    /// The partner of a `[[transfer_in]]`.
     pub(crate) partner: String,
-    /// Why.
     pub(crate) reason: String,
 }
 

@@ -31,7 +31,7 @@ impl HubFeature for Transfers {
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         let polls = |job: &Arc<Job>| (job.handle.clone(), Polls { job: job.clone(), stop: stop.clone() });
         let imports = connector::run(self.imports.iter().map(polls).collect(), stop.clone());
-        // The future keeps `self`, because status holds it only weakly.
+        // The future keeps `self` alive, because the status service holds only a weak reference.
         Box::pin(async move {
             tokio::join!(imports, self.exports.clone().run(stop));
         })

@@ -14,7 +14,7 @@ const SEED: &str = "seed";
 pub(crate) struct TransferKey {
     receiver: Receiver,
     values: KeyValues,
-    /// Two first calls must not hand out different keys.
+    /// Prevents concurrent first calls from generating different keys.
     making: Mutex<()>,
 }
 
@@ -27,7 +27,6 @@ impl TransferKey {
         }
     }
 
-    /// Fails if no operator has made the key.
     pub(crate) fn check(&self) -> Result<(), ServiceError> {
         self.seed()?.map(drop).ok_or_else(missing)
     }

@@ -1,4 +1,4 @@
-//! Partners, and the files that cross to and from them. It counts no objects, because a person may not see all of them.
+//! The console page for partners and transfer files. It shows no object counts, because the viewer may not see all objects.
 
 use std::sync::Arc;
 

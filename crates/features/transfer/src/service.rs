@@ -1,4 +1,4 @@
-//! The transfers of a hub in both directions, as operators see and direct them.
+//! The service through which operators monitor and control transfers in both directions.
 
 use std::sync::Arc;
 
@@ -16,10 +16,9 @@ use crate::export::{ExportConfig, ExportStatus, Exports};
 use crate::import::{ImportStatus, Job};
 use crate::key::TransferKey;
 
-/// The longest reason for an order, in bytes.
 const REASON_BYTES_MAX: usize = 1_024;
 
-/// Writes and imports transfer files. It has no HTTPS routes, and only the writer runs it.
+/// Writes and imports transfer files. It has no HTTPS routes and does not run on standbys.
 pub struct Transfers {
     log: Arc<LocalLog>,
     key: Arc<TransferKey>,
@@ -43,26 +42,26 @@ pub struct TransferStatus {
 /// A partner as the roster lists it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PartnerStatus {
-    /// Our name for it.
+    /// The partner's name in our roster.
     pub name: String,
-    /// Its consortium id.
+    /// The partner's consortium id.
     pub consortium: String,
     /// `bridge` or `air gap`.
     pub link: String,
-    /// Country and domain of our hub for it.
+    /// Country and domain of the hub that serves this partner.
     pub hub: String,
     /// SHA-256 of the agreement.
     pub agreement: String,
-    /// The strictest TLP that crosses, such as `TLP:GREEN`.
+    /// The strictest TLP label that may be transferred, such as `TLP:GREEN`.
     pub ceiling: String,
     /// The end of the agreement, in POSIX seconds.
     pub until: u64,
-    /// Whether objects still cross. Withdrawals always do.
+    /// Whether the agreement still allows transferring objects. Withdrawals are always transferred.
     pub in_force: bool,
 }
 
 impl Transfers {
-    /// Nothing is read or written before [`cresset_gateway::HubFeature::run`]. A section that cannot be used shows as a failing target.
+    /// Does no I/O until [`cresset_gateway::HubFeature::run`]. An invalid section is reported as a failing target.
     pub fn new(context: &GatewayContext, hub: &Services, outgoing: &[ExportConfig], incoming: &[ImportConfig]) -> Self {
         let key = Arc::new(TransferKey::new(context));
         Self {
@@ -74,7 +73,7 @@ impl Transfers {
         }
     }
 
-    /// The state of all. It does not wait for a running transfer.
+    /// Returns the status of all partners and transfers, without waiting for a running transfer.
     pub fn status(&self) -> TransferStatus {
         let chain = self.log.membership.chain();
         let now = self.log.now();
@@ -99,12 +98,12 @@ impl Transfers {
         }
     }
 
-    /// The key that senders encrypt to. The first call makes it. It blocks.
+    /// Returns the public key that senders encrypt to, generating it on the first call. Blocking.
     pub fn key(&self) -> Result<ReceiverKey, ServiceError> {
         Ok(self.key.get_or_make()?.public())
     }
 
-    /// Orders a resend of the outgoing transfer that has this name, or whose receiver has this hub id. It blocks.
+    /// Schedules a resend for the outgoing transfer with this name or receiver hub id. Blocking.
     pub fn resend(&self, name: &str, from: u64) -> Result<ExportStatus, ServiceError> {
         let receiver = name.parse::<HubId>().ok();
         let is_for = |config: &&ExportConfig| config.key().is_ok_and(|key| Some(key.receiver.hub) == receiver);
@@ -113,7 +112,7 @@ impl Transfers {
         self.exports.resend(config.map_or(name, |config| &config.name), from)
     }
 
-    /// Lets an import go on that two histories of a log have stopped. It blocks.
+    /// Resumes an import that a log fork has stopped. Blocking.
     pub fn resume(&self, partner: &str, user: u32, reason: &str) -> Result<ImportStatus, ServiceError> {
         if reason.trim().is_empty() || reason.len() > REASON_BYTES_MAX {
             return Err(ServiceError::usage(format!("the reason must have 1 to {REASON_BYTES_MAX} bytes")));
@@ -123,7 +122,7 @@ impl Transfers {
         Ok(job.status())
     }
 
-    /// Takes in a roster file or a suspension that a partner's officers have signed. It blocks.
+    /// Imports a roster file or suspension signed by a partner's officers. Blocking.
     pub fn import_roster(&self, partner: &str, file: &[u8]) -> Result<ImportStatus, ServiceError> {
         let job = self.import_from(partner)?;
         job.import_roster(file)?;

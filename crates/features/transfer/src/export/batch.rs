@@ -1,4 +1,4 @@
-//! Fills one file: compares the objects that may have changed with the ledger.
+//! Collects the contents of one transfer file by comparing possibly changed objects with the ledger.
 
 use std::time::{Duration, Instant};
 
@@ -15,61 +15,57 @@ use cresset_provenance::StoreError;
 use super::entry::{Entry, Retraction};
 use super::ledger::{Ledger, Positions};
 
-/// Objects and withdrawals after which a file is closed. The receiver holds a whole file in memory.
+/// Maximum number of objects and withdrawals per file, because the receiver holds a whole file in memory.
 const ITEMS_MAX: usize = 2_048;
-/// Time after which a file is closed, so that what is in it does not wait for the rest.
+/// Maximum time spent filling a file, which bounds the delay of its first items.
 const GATHER_MAX: Duration = Duration::from_secs(2);
 /// Objects that are examined between two stored positions.
 const PAGE: usize = 256;
-/// Changes that are searched for removals at a time.
 const REMOVALS_PAGE: usize = 4_096;
-/// All objects are examined this often, for what no change reports, and more often under rules that can turn at any moment.
+/// Intervals between full scans, which catch changes that the feed omits. The shorter one applies under time-dependent rules.
 const SWEEP_EVERY_S: u64 = 86_400;
 const VOLATILE_SWEEP_EVERY_S: u64 = 600;
-/// More than an object takes of a file beside its view and its origin's share.
+/// Upper bound on an object's size in a file, excluding its view and its origin's share.
 const OBJECT_OVERHEAD_BYTES: usize = 2 << 10;
 
-/// The work of one step.
 pub(super) struct Batch<'a, 'l> {
     pub(super) access: &'a Access,
     pub(super) membership: &'a Snapshot,
     pub(super) reader: &'a TransferReader<'a>,
     pub(super) ledger: &'a mut Ledger,
     pub(super) checkpoints: &'a mut Checkpoints<'l>,
-    /// Whether only withdrawals cross.
+    /// Whether only withdrawals are sent.
     pub(super) is_paused: bool,
     pub(super) now: UnixSeconds,
     pub(super) started: Instant,
     pub(super) gathered: Gathered,
 }
 
-/// What a step has found.
 #[derive(Default)]
 pub(super) struct Gathered {
     pub(super) draft: Draft,
     pub(super) objects: usize,
     pub(super) withdrawals: usize,
-    /// At least those that the objects take of the file.
+    /// Upper bound on the size of the objects in the file.
     pub(super) bytes: u64,
-    /// The files that need no further replacement after this one.
+    /// The range of files whose resend this file completes.
     pub(super) fills: Option<Numbers>,
     /// Whether nothing is left for another step.
     pub(super) is_complete: bool,
-    /// An object that no file can carry, with the reason.
+    /// The error message for an object that cannot fit into any file.
     pub(super) refused: Option<String>,
 }
 
-/// What became of an offer.
 enum Outcome {
     Sent,
     Withheld,
-    /// It cannot be read or proven yet.
+    /// The object or its inclusion proof is not available yet.
     NotYet,
     NoRoom,
 }
 
 impl Batch<'_, '_> {
-    /// Examines what waits, the most urgent first. `sweeps` asks for a pass over all objects, unless one is running.
+    /// Processes pending work, most urgent first. `sweeps` requests a full scan, unless one is running.
     pub(super) fn gather(mut self, sweeps: bool) -> Result<Gathered, ServiceError> {
         let mut at = self.positions(sweeps)?;
         let access = self.access;
@@ -88,7 +84,7 @@ impl Batch<'_, '_> {
         Ok(Gathered { is_complete, ..self.gathered })
     }
 
-    /// A new transfer begins at the present, and leaves the past to a sweep: new objects do not wait for old ones.
+    /// A new transfer starts at the head of the feed and leaves older objects to a sweep, so that they do not delay new ones.
     fn positions(&self, sweeps: bool) -> Result<Positions, StoreError> {
         let mut at = match self.ledger.state.positions.clone() {
             Some(at) => at,
@@ -121,8 +117,8 @@ impl Batch<'_, '_> {
         Ok(true)
     }
 
-    /// Works on the newest resend: it may replace a file that just failed. An examined object leaves the index of these files, so no
-    /// position is needed. Returns whether all resends are done.
+    /// Processes the newest resend first, since it may replace a file that just failed. No cursor is needed, because examined
+    /// objects are removed from the file index. Returns whether all resends are done.
     fn resend(&mut self) -> Result<bool, ServiceError> {
         let Some(files) = self.ledger.state.resends.last().copied() else { return Ok(true) };
         let objects = self.ledger.named_in(files, ITEMS_MAX)?;
@@ -137,7 +133,7 @@ impl Batch<'_, '_> {
         Ok(self.examine_all(&objects)? && objects.len() < ITEMS_MAX)
     }
 
-    /// Returns whether it got through all of them.
+    /// Returns whether all objects were examined before the file had to be closed.
     fn examine_all(&mut self, objects: &[ObjectUuid]) -> Result<bool, ServiceError> {
         for objects in objects.chunks(PAGE) {
             let _prefetch = (self.access.prefetch(objects), self.ledger.prefetch(objects));
@@ -152,7 +148,7 @@ impl Batch<'_, '_> {
         Ok(true)
     }
 
-    /// Adds what the receiver has to learn about an object. Returns `false` if some of it must wait for the next file.
+    /// Adds an object's pending withdrawals and view to the file. Returns `false` if some must wait for the next file.
     fn examine(&mut self, uuid: &ObjectUuid) -> Result<bool, ServiceError> {
         let old = self.ledger.entry(uuid)?;
         let number = self.number();
@@ -166,7 +162,7 @@ impl Batch<'_, '_> {
         let found =
             examined.withdrawals.iter().map(|&(version, class)| Retraction::new(version, class, number, self.now));
         let found = Vec::from_iter(found);
-        // The receiver applies a file's withdrawals before its objects, so a file has one state of an object.
+        // The receiver applies a file's withdrawals before its objects, so a file can carry only one state per object.
         if old.file == Some(number) {
             let lacks = examined.offer.as_ref().is_some_and(|offer| old.lacks(&offer.disclosure));
             return Ok(found.iter().all(|withdrawal| old.knows(withdrawal)) && !lacks);
@@ -192,7 +188,7 @@ impl Batch<'_, '_> {
         Ok(has_room)
     }
 
-    /// Returns whether there was room.
+    /// Tries to send a view. Returns `false` if the file is full.
     fn offer(&mut self, uuid: &ObjectUuid, entry: &mut Entry, offer: Offer) -> Result<bool, ServiceError> {
         if self.is_paused {
             entry.due = Some(UnixSeconds(0));
@@ -203,7 +199,7 @@ impl Batch<'_, '_> {
         } else if entry.delivered.live.as_ref().is_some_and(|live| live.version < offer.disclosure.version) {
             Outcome::Withheld
         } else {
-            // The receiver would refuse it. A roster that reinstates the origin starts a sweep, which finds it again.
+            // The receiver would reject this origin. If a roster reinstates it, the resulting sweep finds the object again.
             return Ok(true);
         };
         match outcome {
@@ -213,7 +209,7 @@ impl Batch<'_, '_> {
                 entry.due = Some(UnixSeconds(0));
                 return Ok(false);
             }
-            // What is there must not go on standing for the object.
+            // Withdraw the receiver's outdated copy, since it cannot be replaced.
             Outcome::Withheld => {
                 if let Some(version) = entry.delivered.live.as_ref().map(|live| live.version) {
                     let class = if version < offer.disclosure.version { Class::SourceProtection } else { Class::Error };

@@ -14,9 +14,9 @@ use thiserror::Error;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ExportConfig {
-    /// Its name in commands, status and metrics.
+    /// The transfer's name in commands, status output and metrics.
     pub name: String,
-    /// Name or id of the account whose view is sent.
+    /// Name or id of the account whose visible data is sent.
     pub account: String,
     /// File with the receiver's public key, from `cresset transfer key`.
     pub key_file: PathBuf,
@@ -26,7 +26,7 @@ pub struct ExportConfig {
     pub partner: Option<String>,
 }
 
-/// A section that cannot be used.
+/// An invalid `[[transfer_out]]` section.
 #[derive(Debug, Error)]
 #[error("[[transfer_out]] `{name}`: {problem}")]
 pub struct ConfigError {
@@ -49,11 +49,11 @@ impl ExportConfig {
         vec![&mut self.key_file, &mut self.directory]
     }
 
-    /// The receiver's key, if the settings make sense beside those of the sections before this one.
+    /// Validates the settings, including conflicts with `earlier` sections, and returns the receiver's key.
     pub(super) fn check(&self, earlier: &[Self]) -> Result<ReceiverKey, Problem> {
         let is_plain = self.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
         let problems = [
-            (self.name.is_empty() || !is_plain, "`name` takes letters, digits, `.`, `_` and `-`"),
+            (self.name.is_empty() || !is_plain, "`name` must consist of letters, digits, `.`, `_` and `-`"),
             (earlier.iter().any(|other| other.name == self.name), "another [[transfer_out]] has this name"),
             (self.account.is_empty(), "`account` is empty"),
             (self.directory.as_os_str().is_empty(), "`directory` is empty"),
@@ -65,8 +65,8 @@ impl ExportConfig {
         match earlier.iter().find(|other| other.key().is_ok_and(|theirs| theirs.receiver == key.receiver)) {
             None => Ok(key),
             Some(other) => Err(Problem::hinted(
-                format!("its key is of the same hub as that of `{}`", other.name),
-                "a hub takes one series of files from this one; remove one of the sections",
+                format!("its key belongs to the same hub as that of `{}`", other.name),
+                "only one transfer per receiving hub is allowed; remove one of the sections",
             )),
         }
     }

@@ -1,4 +1,4 @@
-//! The directory that another program takes the files from. They are for the hub's user and group.
+//! The outgoing directory, from which another program collects the files. Only the hub's user and group can read them.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read, Seek};
@@ -11,14 +11,13 @@ use cresset_protocol::ids::HubId;
 
 const FILE_MODE: u32 = 0o640;
 
-/// The files from this hub to one receiver.
 pub(super) struct Directory<'a> {
     pub(super) path: &'a Path,
     pub(super) sender: HubId,
     pub(super) receiver: Receiver,
 }
 
-/// A file under its hidden name. Dropping it removes what was not finished.
+/// A file being written under a hidden name. It is deleted on drop unless finished.
 pub(super) struct Partial {
     pub(super) file: File,
     path: PathBuf,
@@ -26,7 +25,7 @@ pub(super) struct Partial {
 }
 
 impl Directory<'_> {
-    /// It is never created: a missing one may be a mount that is away.
+    /// Checks that the directory exists. It is never created, because it may be on an unmounted file system.
     pub(super) fn check(&self) -> Result<(), Problem> {
         let is_directory = fs::metadata(self.path).map_err(|error| self.problem(&error))?.is_dir();
         if is_directory { Ok(()) } else { Err(self.problem(&io::ErrorKind::NotADirectory.into())) }
@@ -36,13 +35,13 @@ impl Directory<'_> {
         self.path.join(file_name(&self.sender, &self.receiver, number)).exists()
     }
 
-    /// Removes what a crash left of a file.
+    /// Removes a partial file left by a crash.
     pub(super) fn discard(&self, number: u64) {
-        // If it stays, it is overlooked by its name.
+        // Failure is harmless, because receivers ignore the hidden name.
         let _ = fs::remove_file(self.partial_path(number));
     }
 
-    /// Begins a file and takes room for it, so that a full directory fails before a number is used and records are logged.
+    /// Creates and preallocates a file, so that a full disk is detected before a file number is used and records are logged.
     pub(super) fn reserve(&self, number: u64, bytes: u64) -> io::Result<Partial> {
         self.discard(number);
         let path = self.partial_path(number);
@@ -59,7 +58,7 @@ impl Directory<'_> {
     pub(super) fn problem(&self, error: &io::Error) -> Problem {
         let hint = match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-                "check the program that takes the files away; nothing is lost meanwhile"
+                "check the program that collects the files; no data is lost meanwhile"
             }
             _ => "create or mount the directory, and let the hub's user write to it; nothing is lost meanwhile",
         };
@@ -72,7 +71,7 @@ impl Directory<'_> {
 }
 
 impl Partial {
-    /// Cuts off the room that is left, and gives the file its name once it is on disk. Returns its length.
+    /// Truncates the unused space, syncs the file and renames it to its final name. Returns its length.
     pub(super) fn finish(mut self) -> io::Result<u64> {
         let length = self.file.stream_position()?;
         self.file.set_len(length)?;
@@ -85,7 +84,7 @@ impl Partial {
 
 impl Drop for Partial {
     fn drop(&mut self) {
-        // After the rename there is none.
+        // Fails harmlessly if the file was already renamed.
         let _ = fs::remove_file(&self.path);
     }
 }

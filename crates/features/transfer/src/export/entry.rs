@@ -1,4 +1,4 @@
-//! What the ledger says about one object.
+//! The export ledger's entry for one object.
 
 use cresset_hub::access::{Delivered, Disclosure};
 use cresset_hub::withdrawal::{Class, asks_more};
@@ -6,42 +6,41 @@ use cresset_protocol::ids::{ObjectVersion, UnixSeconds};
 use cresset_protocol::log::private::WithdrawCode;
 use minicbor::{Decode, Encode};
 
-/// What the receiver was told about an object, and what is still to be done about it.
+/// The views and withdrawals of one object that were sent, and any pending work.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct Entry {
     #[n(0)]
     pub(super) delivered: Delivered,
-    /// None of them covers a later one.
+    /// Sent withdrawals. No entry subsumes a later one.
     #[n(1)]
     pub(super) withdrawals: Vec<Retraction>,
-    /// The last file that named the object, unless a resend has replaced that.
+    /// The last file that mentioned the object, unless a resend has replaced that file.
     #[n(2)]
     pub(super) file: Option<u64>,
-    /// The receiver may lack the view that crossed last.
+    /// Whether the receiver may have missed the last view sent.
     #[n(3)]
     pub(super) is_lost: bool,
-    /// When it is examined again.
+    /// When to examine the object again.
     #[n(4)]
     pub(super) due: Option<UnixSeconds>,
 }
 
-/// A withdrawal that crossed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct Retraction {
-    /// The highest version that it takes back.
+    /// The highest withdrawn version.
     #[n(0)]
     pub(super) version: ObjectVersion,
     #[n(1)]
     pub(super) class: WithdrawCode,
-    /// The last file that logged it.
+    /// The last file for which the withdrawal was logged.
     #[n(2)]
     pub(super) file: u64,
-    /// When the first one did.
+    /// When the withdrawal was first logged.
     #[n(3)]
     pub(super) at: UnixSeconds,
-    /// One of its versions has crossed again since. A repetition would take that back too.
+    /// Whether a withdrawn version was sent again later. Repeating the withdrawal would then remove that version too.
     #[n(4)]
     pub(super) is_overtaken: bool,
 }
@@ -57,12 +56,11 @@ impl Retraction {
 }
 
 impl Entry {
-    /// Whether the receiver has been asked for as much before.
+    /// Whether an earlier withdrawal that is still in effect subsumes this one.
     pub(super) fn knows(&self, withdrawal: &Retraction) -> bool {
         self.withdrawals.iter().any(|known| !known.is_overtaken && known.covers(withdrawal))
     }
 
-    /// Notes a withdrawal that goes into its file.
     pub(super) fn withdraw(&mut self, withdrawal: Retraction) {
         self.withdrawals.retain(|known| !withdrawal.covers(known));
         self.withdrawals.push(withdrawal);
@@ -72,7 +70,7 @@ impl Entry {
 
     /// Whether the receiver needs this view.
     pub(super) fn lacks(&self, view: &Disclosure) -> bool {
-        // Those two are final at the receiver, even for what an erasure has left of the version.
+        // The receiver treats these two classes as final, even for the parts of the version that remain after an erasure.
         let bars = |known: &Retraction| {
             known.version >= view.version && matches!(known.class.0, Class::PersonalData | Class::LegalOrder)
         };
@@ -80,7 +78,6 @@ impl Entry {
         self.delivered.live.as_ref().is_none_or(is_new) && !self.withdrawals.iter().any(bars)
     }
 
-    /// Notes a view that goes into a file.
     pub(super) fn deliver(&mut self, view: Disclosure, file: u64) {
         for known in &mut self.withdrawals {
             known.is_overtaken |= known.version >= view.version;

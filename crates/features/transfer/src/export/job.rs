@@ -32,21 +32,20 @@ use crate::import::partner_members;
 /// The section of the configuration, and the `kind` in status and metrics.
 pub const KIND: &str = "transfer_out";
 
-/// Seconds between two looks for changes, which so gather into one file, and the longest pause after a failure.
+/// The polling interval, within which changes are batched into one file, and the maximum retry delay.
 const POLL_S: u64 = 1;
 const RETRY_MAX_S: u64 = 15;
-/// A file follows the last one after this long, even an empty one. That is within ten minutes.
+/// Without changes, an empty heartbeat file is written after this time, so that a file appears at least every ten minutes.
 pub(super) const HEARTBEAT_S: u64 = 570;
-/// The whole roster chain is repeated about as often as that costs this many bytes a second: hourly at most, and at least daily.
+/// The bandwidth budget for repeating the whole roster chain. The resulting interval is clamped to between an hour and a day.
 const ROSTER_BYTES_PER_S: u64 = 256;
-/// More than a file's withdrawals, records and checkpoints usually take.
+/// A generous estimate of the size of a file's withdrawals, records and checkpoints.
 const FILE_OVERHEAD_BYTES: u64 = 1 << 20;
-/// The backlog is counted up to this many changes.
 const BACKLOG_MAX: usize = 10_000;
 
 pub(super) struct Job {
     pub(super) config: ExportConfig,
-    /// Those before it in the configuration.
+    /// The sections that precede this one in the configuration.
     earlier: Vec<ExportConfig>,
     context: GatewayContext,
     log: Arc<LocalLog>,
@@ -56,21 +55,20 @@ pub(super) struct Job {
     status: Mutex<ExportStatus>,
 }
 
-/// What a restart may forget.
+/// State that need not survive a restart.
 #[derive(Default)]
 struct Memory {
-    /// Whether the ledger was compared with the own log.
+    /// Whether the ledger has been reconciled with this hub's log.
     is_recovered: bool,
-    /// Whether a sweep was begun. The program or its settings may be others than before the start.
+    /// Whether a sweep has begun since start-up. One is needed because the program or its settings may have changed.
     has_swept: bool,
-    /// The size of the own log when records were not signed in time. No more follow until it is signed that far.
+    /// The log size when signing last timed out. No further records are added until the log is signed up to this size.
     unsigned: TreeSize,
-    /// The last object that no file could carry, since the start or the last resend.
+    /// The last object that could not fit into any file, since start-up or the last resend.
     refused: Option<Problem>,
     notices: Notices,
 }
 
-/// The connector of a job.
 pub(super) struct Steps(pub(super) Arc<Job>);
 
 impl Connector for Steps {
@@ -80,7 +78,6 @@ impl Connector for Steps {
     }
 }
 
-/// One file on its way out.
 struct Outgoing<'a> {
     key: &'a ReceiverKey,
     link: Link,
@@ -115,20 +112,21 @@ impl Job {
         ExportStatus { target: self.handle.status(), ..self.status.lock().clone() }
     }
 
-    /// Whether a version of an object has ever crossed. It blocks.
+    /// Whether any version of the object was ever sent. Blocking.
     pub(super) fn has_sent(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
         let Ok(key) = self.config.key() else { return Ok(false) };
         Ok(!Ledger::open(&self.context.storage, &key.receiver)?.entry(uuid)?.delivered.is_empty())
     }
 
-    /// Stores the order. It blocks.
+    /// Stores a resend request. Blocking.
     pub(super) fn resend(&self, from: u64) -> Result<(), ServiceError> {
         let key = self.config.check(&self.earlier).map_err(|problem| ServiceError::of(ErrorKind::Invalid, &problem))?;
         let mut memory = self.memory.lock();
         let mut ledger = Ledger::open(&self.context.storage, &key.receiver)?;
         let last = ledger.state.number;
         if !(1..=last).contains(&from) {
-            let files = if last == 0 { "none has been written".to_owned() } else { format!("they are 1 to {last}") };
+            let files =
+                if last == 0 { "none has been written".to_owned() } else { format!("the files are 1 to {last}") };
             return Err(ServiceError::usage(format!("transfer `{}` has no file {from}: {files}", self.config.name))
                 .hint("`cresset transfer status` at the receiver shows the numbers that it lacks"));
         }
@@ -140,7 +138,7 @@ impl Job {
         Ok(())
     }
 
-    /// One step. `permit` is held while objects are read. It blocks.
+    /// Runs one step, holding `permit` while objects are read. Blocking.
     pub(super) fn step<P>(&self, permit: P) -> Result<Progress, Failure> {
         let mut memory = self.memory.lock();
         let key = self.config.check(&self.earlier)?;
@@ -168,7 +166,7 @@ impl Job {
     ) -> Result<Progress, Failure> {
         let log = &*self.log;
         let access = &*self.context.access;
-        // Read before the chain, so that the roster which reinstates an origin crosses no later than its objects.
+        // Read membership before the chain, so that a roster that reinstates an origin is sent no later than its objects.
         let membership = log.membership.snapshot();
         let members = partner_members(&self.context.storage, key.receiver.consortium)?;
         let receiver_suspension = members.suspension(&key.receiver.hub, log.now());
@@ -186,13 +184,13 @@ impl Job {
         self.show_terms(&terms, memory);
         let directory = Directory { path: &self.config.directory, sender: log.me, receiver: key.receiver };
         directory.check()?;
-        // Behind a closed gate the log may still be coming back from the other hubs.
+        // Until the start-up check passes, the log may still be being recovered from other hubs.
         let writer = log.writer.status();
         if !writer.gate_open {
             return Ok(Progress::Postponed(Duration::from_secs(POLL_S)));
         }
         if writer.signed.is_some_and(|head| head.size < memory.unsigned) {
-            return Err(Problem::hinted("the log is not signed at the moment", "`cresset status` says why").into());
+            return Err(Problem::hinted("the log is not signed at the moment", "`cresset status` shows why").into());
         }
         if !memory.is_recovered {
             memory.is_recovered = recovery::advance(ledger, log, &directory)?;
@@ -242,8 +240,8 @@ impl Job {
         Ok(progress)
     }
 
-    /// The ledger is stored first, as if the file were written and lost. Whatever fails afterwards, its number is not used again, what it
-    /// may have brought can be withdrawn, and the next file replaces it. The caller stores the state that says it was written.
+    /// Writes one file. The ledger is first committed as if the file had been written and lost. After any failure, the number is
+    /// therefore not reused, the file's objects can be withdrawn, and the next file replaces it. The caller commits the success.
     fn write(&self, file: Outgoing<'_>, ledger: &mut Ledger, memory: &mut Memory) -> Result<(), Failure> {
         let Outgoing { key, link, chain, directory, mut checkpoints, gathered } = file;
         let Gathered { mut draft, objects, withdrawals, bytes, fills, .. } = gathered;
@@ -330,7 +328,7 @@ impl Job {
     }
 }
 
-/// Adds the rosters that the receiver has not been sent, or all from time to time: it can use no file before it has them.
+/// Adds unsent rosters, and periodically the whole chain, because the receiver cannot verify any file without them.
 fn add_rosters(
     gathered: &mut Gathered,
     chain: &RosterChain,
@@ -342,7 +340,7 @@ fn add_rosters(
     let bytes: u64 = chain.iter().map(|roster| roster.signed().body.len() as u64).sum();
     let every = (bytes / ROSTER_BYTES_PER_S).clamp(3_600, 86_400);
     let sent = sent.filter(|sent| now.0.abs_diff(sent.whole_at.0) < every);
-    // A conflicting roster has the version of one that was sent.
+    // Include the newest sent version, because a conflicting roster has the same version number.
     let new =
         chain.iter().filter(|roster| sent.is_none_or(|sent| sent.count != count && roster.version() >= sent.newest));
     let new = Vec::from_iter(new.cloned());

@@ -16,34 +16,33 @@ use minicbor::{Decode, Encode};
 use super::entry::Entry;
 
 const STATE: &str = "state";
-/// The entry of each object.
 const OBJECT: &str = "object/";
-/// Indexes of the entries. Their names go on with a number in sixteen hexadecimal digits, a slash and the object.
+/// Index prefixes. Each is followed by a number (16 hexadecimal digits), a slash and the object's UUID.
 const BY_FILE: &str = "file/";
 const BY_DUE_TIME: &str = "due/";
-/// The withdrawals that files repeat, by the complement of their time: newest first.
+/// The index of withdrawals to repeat, keyed by the bitwise complement of their time so that the newest sort first.
 const REPEATED: &str = "repeat/";
 
-/// Every file repeats this many of the newest withdrawals, and as many of the others in turn.
+/// Every file repeats this many of the newest withdrawals, plus as many older ones in rotation.
 pub(super) const REPEATS: usize = 2_048;
 
-/// Everything but the entries.
+/// The state of a transfer, apart from the per-object entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct State {
     /// The highest file number that may have been used.
     #[n(0)]
     pub(super) number: u64,
-    /// The highest one that the entries account for. It is lower only after a restore.
+    /// The highest file number that the entries reflect. It is below `number` only after a restore.
     #[n(1)]
     pub(super) accounted: u64,
     /// Number and time of the last file that is known to be complete.
     #[n(2)]
     pub(super) written: Option<(u64, UnixSeconds)>,
-    /// The own log has no record before this leaf that the ledger does not know.
+    /// The position in this hub's log up to which the ledger knows all records.
     #[n(3)]
     pub(super) logged: Option<(LogId, LeafIndex)>,
-    /// Files whose objects are being sent again, ascending and apart.
+    /// The ranges of files being resent, sorted and disjoint.
     #[n(4)]
     pub(super) resends: Vec<Numbers>,
     /// `None` before the first step.
@@ -52,7 +51,7 @@ pub(super) struct State {
     /// The setting that chose the account, and its id.
     #[n(6)]
     pub(super) account: Option<(String, String)>,
-    /// The last terms that the roster allowed.
+    /// The last link type and TLP ceiling that the roster allowed.
     #[n(7)]
     pub(super) boundary: Option<Boundary>,
     /// `None` if the next file needs the whole chain.
@@ -61,7 +60,7 @@ pub(super) struct State {
     /// Sizes of each log's checkpoints in the last files.
     #[n(9)]
     pub(super) checkpoints: BTreeMap<LogId, Vec<TreeSize>>,
-    /// The name at which the next file goes on repeating older withdrawals.
+    /// The index key at which the next file continues repeating older withdrawals.
     #[n(10)]
     pub(super) repeat_from: String,
     #[n(11)]
@@ -71,7 +70,7 @@ pub(super) struct State {
     pub(super) lost: Option<LostPeriod>,
 }
 
-/// A period in which files may have been written whose objects the entries lack.
+/// A period in which files may have been written that the restored ledger has no record of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct LostPeriod {
@@ -82,13 +81,12 @@ pub(super) struct LostPeriod {
 }
 
 impl LostPeriod {
-    /// The latest time of publication, by the origin's clock, that an object in those files can have.
+    /// The latest possible publication time, by the origin's clock, of an object in the unrecorded files.
     pub(super) fn published_until(self) -> UnixSeconds {
         UnixSeconds(self.until.0.saturating_add(CLOCK_SKEW_SECONDS_MAX))
     }
 }
 
-/// Three positions in the change feed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct Positions {
@@ -97,32 +95,30 @@ pub(super) struct Positions {
     /// Runs ahead, so that a withdrawal does not wait behind a bulk import.
     #[n(1)]
     pub(super) removals: String,
-    /// Of a running pass over all objects.
+    /// The cursor of the running full scan, if any.
     #[n(2)]
     pub(super) sweep: Option<String>,
     /// When the last pass began or ended.
     #[n(3)]
     pub(super) swept: UnixSeconds,
-    /// What its answers depended on.
+    /// A digest of the access rules and roster used by the last pass. A change starts a new pass.
     #[cbor(n(4), with = "minicbor::bytes")]
     pub(super) basis: [u8; 32],
 }
 
-/// How much of the roster chain the receiver was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct SentRosters {
-    /// Rosters, conflicting ones included.
+    /// The number of rosters, including conflicting ones.
     #[n(0)]
     pub(super) count: u64,
     #[n(1)]
     pub(super) newest: RosterVersion,
-    /// When a file last had all of them.
+    /// When the whole chain was last sent.
     #[n(2)]
     pub(super) whole_at: UnixSeconds,
 }
 
-/// As in the status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct Totals {
@@ -139,7 +135,7 @@ pub(super) struct Totals {
 }
 
 impl State {
-    /// Orders that the files from `first` on are replaced.
+    /// Schedules a resend of all files from `first` onwards.
     pub(super) fn resend(&mut self, mut first: u64) {
         while let Some(earlier) = self.resends.pop_if(|earlier| earlier.last + 1 >= first) {
             first = first.min(earlier.first);
@@ -148,7 +144,6 @@ impl State {
         self.rosters = None;
     }
 
-    /// Notes the checkpoint of a log in a file.
     pub(super) fn add_checkpoint(&mut self, log: LogId, size: TreeSize) {
         let sizes = self.checkpoints.entry(log).or_default();
         if !sizes.contains(&size) {
@@ -160,7 +155,7 @@ impl State {
     }
 }
 
-/// The rows of one receiver, with changes that are not stored yet. Dropping it forgets those.
+/// The stored state for one receiver, plus uncommitted changes, which are discarded on drop.
 pub(super) struct Ledger {
     rows: KeyValues,
     pub(super) state: State,
@@ -169,7 +164,7 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    /// It goes by the receiver, who counts the files, so a section can be renamed.
+    /// The ledger is keyed by receiver, so renaming a section does not reset the file numbers that the receiver tracks.
     pub(super) fn open(storage: &Storage, receiver: &Receiver) -> Result<Self, StoreError> {
         let rows =
             storage.key_values(Dataset::TransferExports).below(&format!("{}/{}/", receiver.consortium, receiver.hub));
@@ -177,7 +172,7 @@ impl Ledger {
         Ok(Self { rows, stored: state.clone(), state, changes: BTreeMap::new() })
     }
 
-    /// Stores the state and the changes: durably, and all or none.
+    /// Stores the state and the changes atomically and durably.
     pub(super) fn commit(&mut self) -> Result<(), StoreError> {
         if self.state != self.stored || !self.changes.is_empty() {
             let state = (STATE.to_owned(), Some(codec::encode(&self.state)));
@@ -187,7 +182,6 @@ impl Ledger {
         Ok(())
     }
 
-    /// A hint that these entries are about to be read.
     pub(super) fn prefetch(&self, objects: &[ObjectUuid]) -> Prefetch {
         self.rows.prefetch(objects.iter().map(|uuid| format!("{OBJECT}{uuid}")))
     }
@@ -198,7 +192,6 @@ impl Ledger {
         Ok(bytes.as_deref().map(decode).transpose()?.unwrap_or_default())
     }
 
-    /// Replaces an entry, and keeps the indexes in step.
     pub(super) fn replace(&mut self, uuid: &ObjectUuid, old: &Entry, new: &Entry) {
         if old == new {
             return;
@@ -217,12 +210,12 @@ impl Ledger {
         *objects = (*objects + u64::from(live(new))).saturating_sub(u64::from(live(old)));
     }
 
-    /// Up to `limit` objects whose last file is one of these, as stored.
+    /// Returns up to `limit` objects whose last file is in `files`. Ignores uncommitted changes.
     pub(super) fn named_in(&self, files: Numbers, limit: usize) -> Result<Vec<ObjectUuid>, StoreError> {
         self.indexed(BY_FILE, files.first, files.last, limit)
     }
 
-    /// Up to `limit` objects that are due, as stored.
+    /// Returns up to `limit` objects that are due. Ignores uncommitted changes.
     pub(super) fn due(&self, now: UnixSeconds, limit: usize) -> Result<Vec<ObjectUuid>, StoreError> {
         self.indexed(BY_DUE_TIME, 0, now.0, limit)
     }
@@ -233,11 +226,11 @@ impl Ledger {
             let named = rows.iter().filter_map(|(name, _)| parse(name)).take_while(|(number, _)| *number <= last);
             Ok::<Vec<_>, StoreError>(named.map(|(_, uuid)| uuid).collect())
         };
-        // Mostly there is none, and the rows that follow are of no interest.
+        // The range is usually empty, so probe with one row to avoid reading rows beyond it.
         if read(1)?.is_empty() { Ok(Vec::new()) } else { read(limit) }
     }
 
-    /// The earlier withdrawals that the next file repeats. Those that are too old are dropped when their turn comes.
+    /// Returns the earlier withdrawals to repeat in the next file, and deletes expired ones as it finds them.
     pub(super) fn repeats(&mut self, now: UnixSeconds) -> Result<Vec<Withdrawal>, StoreError> {
         let mut rows = self.rows.range(REPEATED, "", REPEATS + 1)?;
         if rows.len() > REPEATS
@@ -275,7 +268,7 @@ fn index_rows(uuid: &ObjectUuid, entry: &Entry) -> BTreeMap<String, Vec<u8>> {
     rows
 }
 
-/// The number and the object in a name of an index.
+/// Parses an index key into its number and object UUID.
 fn parse(name: &str) -> Option<(u64, ObjectUuid)> {
     let mut parts = name.split('/');
     Some((u64::from_str_radix(parts.next()?, 16).ok()?, ObjectUuid::from_hex(parts.next()?).ok()?))

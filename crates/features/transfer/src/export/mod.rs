@@ -1,7 +1,7 @@
 //! The sending side: one connector for each `[[transfer_out]]`, which writes what changes for its account into numbered files.
 //!
-//! The ledger says what the receiver was given of each object. A step compares it with the objects that may have changed, and the
-//! difference becomes a file. Comparing twice does no harm, so a step can end anywhere.
+//! The ledger records what was sent of each object. Each step compares it with the objects that may have changed, and writes the
+//! difference to a file. The comparison is idempotent, so a step can be interrupted at any point.
 
 mod batch;
 mod config;
@@ -31,13 +31,13 @@ pub use config::{ConfigError, ExportConfig, check_config};
 pub use job::KIND;
 pub use status::ExportStatus;
 
-/// Writes the outgoing transfers. It has no HTTPS routes, and only the writer runs it.
+/// Writes the outgoing transfers. It has no HTTPS routes and does not run on standbys.
 pub struct Exports {
     jobs: Vec<Arc<Job>>,
 }
 
 impl Exports {
-    /// Nothing is written before [`HubFeature::run`]. A section that cannot be used shows as a failing target, and never stops the hub.
+    /// Nothing is written until [`HubFeature::run`]. An invalid section is reported as a failing target and never stops the hub.
     pub fn new(context: &GatewayContext, log: &Arc<LocalLog>, configs: &[ExportConfig]) -> Self {
         let job =
             |(position, config)| Arc::new(Job::new(context, log, config, configs.get(..position).unwrap_or_default()));
@@ -49,8 +49,8 @@ impl Exports {
         self.jobs.iter().map(|job| job.status()).collect()
     }
 
-    /// Orders that today's state of everything in the files from number `from` on is sent again. It returns when the order is stored; the
-    /// files follow, also after a restart. It blocks.
+    /// Schedules a resend of the current state of all objects in the files from `from` onwards. Blocks until the request is stored.
+    /// The files are written later, even across a restart.
     pub fn resend(&self, name: &str, from: u64) -> Result<ExportStatus, ServiceError> {
         let job = self.jobs.iter().find(|job| job.config.name == name).ok_or_else(|| {
             ServiceError::not_found_text(format!("no [[transfer_out]] has the name `{}`", name.escape_debug()))

@@ -1,4 +1,4 @@
-//! What files tell beside their items: blind withdrawals after a restore, and officers' suspensions of this hub.
+//! Extra file contents: blind withdrawals (which identify objects only by digest) after a restore, and suspensions of this hub.
 
 use cresset_federation::{BlindWithdrawal, Draft};
 use cresset_hub::log::LocalLog;
@@ -11,7 +11,7 @@ use cresset_provenance::StoreError;
 
 use super::ledger::Ledger;
 
-/// An object can cross after its withdrawal, until that reaches this hub. So blind withdrawals go back this far before the lost files.
+/// Blind withdrawals start this long before the lost period, because an object can be sent until its withdrawal reaches this hub.
 const WITHDRAWAL_DELAY_S: u64 = 86_400;
 
 /// The current notices. They are derived again after a restart.
@@ -21,7 +21,7 @@ pub(super) struct Notices {
     /// The revision of the hub's withdrawals that `blind` was derived from.
     revision: Option<u64>,
     suspensions: Vec<SignedSuspension>,
-    /// Whether they have changed since the last file.
+    /// Whether the notices have changed since the last file.
     pub(super) are_unsent: bool,
 }
 
@@ -53,7 +53,7 @@ impl Notices {
         Ok(())
     }
 
-    /// Adds them to a file. Blind withdrawals can be many, so unchanged ones go only into a file that `repeats_all`.
+    /// Adds the notices to a file. Blind withdrawals can be numerous, so unchanged ones are added only if `repeats_all` is set.
     pub(super) fn add_to(&self, draft: &mut Draft, repeats_all: bool) {
         draft.set_suspensions(&self.suspensions);
         if self.are_unsent || repeats_all {

@@ -1,7 +1,7 @@
-//! Brings the ledger up to the own log after a restore, so that no file number is used twice.
+//! Reconciles the ledger with this hub's log after a restore, so that no file number is reused.
 //!
-//! The ledger goes back with the disk, and the log comes back from the other hubs. Each file has a private leaf there. Where its opening
-//! was recovered, it says what crossed; any other private leaf without an opening may have been a file, and uses a number up.
+//! A restore rolls the ledger back, but the log is recovered from other hubs, and has a private leaf for each file. A recovered
+//! opening shows what was sent. Any private leaf without an opening may have been a file, so a number is skipped for it.
 
 use std::collections::BTreeMap;
 
@@ -18,10 +18,9 @@ use super::directory::Directory;
 use super::entry::Retraction;
 use super::ledger::{Ledger, LostPeriod};
 
-/// Leaves that are read at a time.
 const PAGE: usize = 4_096;
 
-/// Reads the next leaves that the ledger has not seen. Returns whether it has seen all. The log's gate must be open.
+/// Replays the next page of leaves into the ledger, and returns whether it has caught up. The start-up check must have passed.
 pub(super) fn advance(ledger: &mut Ledger, local: &LocalLog, directory: &Directory<'_>) -> Result<bool, StoreError> {
     let snapshot = local.membership.snapshot();
     let own = snapshot.roster.hub(&local.me).into_iter().flat_map(|hub| &hub.logs);
@@ -38,7 +37,7 @@ pub(super) fn advance(ledger: &mut Ledger, local: &LocalLog, directory: &Directo
     let is_done = is_end && log == local.id;
     state.logged = Some(if is_end && !is_done { (next, LeafIndex(0)) } else { (log, LeafIndex(from.0 + read as u64)) });
     if is_done {
-        // A hub without peers gets no log back, but may still have the files.
+        // A hub without peers cannot recover its log, but the files may still be in the directory.
         while directory.has(state.number + 1) {
             state.number += 1;
         }

@@ -1,28 +1,28 @@
-//! What operators see of an outgoing transfer.
+//! Status of outgoing transfers.
 
 use cresset_gateway::TargetStatus;
 use serde::{Deserialize, Serialize};
 
-/// How one outgoing transfer is doing. It holds no content.
+/// The status of one outgoing transfer. It contains no object content.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ExportStatus {
-    /// Its name, backlog in changes of objects, last success and error.
+    /// Name, backlog (in object changes), last success and error.
     pub target: TargetStatus,
-    /// Whose view it sends, as configured.
+    /// The configured account whose visible data is sent.
     pub account: String,
-    /// Where its files go.
+    /// The output directory.
     pub directory: String,
     /// The roster's name for the partner, if it is a bridge; `None` for an air gap.
     pub partner: Option<String>,
-    /// The strictest TLP that crosses, such as `TLP:GREEN`; `None` while only withdrawals do.
+    /// The strictest TLP label that is sent, such as `TLP:GREEN`. `None` while only withdrawals are sent.
     pub ceiling: Option<String>,
-    /// Why only withdrawals cross now, such as the emergency stop.
+    /// Why only withdrawals are currently sent, such as an emergency stop.
     pub paused: Option<String>,
     /// The number of the newest file.
     pub last_file: Option<u64>,
-    /// When it was written, in POSIX seconds.
+    /// When the newest file was written, in POSIX seconds.
     pub last_written: Option<u64>,
-    /// Objects of which the receiver was sent a version that is not withdrawn.
+    /// The number of sent objects that are not withdrawn.
     pub objects: u64,
     /// Files written, in total.
     pub files: u64,

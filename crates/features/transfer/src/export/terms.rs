@@ -1,4 +1,4 @@
-//! What may cross at the moment, by the roster, the account and the operators' orders.
+//! Determines what may currently be sent, from the roster, the account and operator actions.
 
 use cresset_federation::{Link, Partner, Partners, Receiver};
 use cresset_gateway::accounts::AccountIndex;
@@ -14,32 +14,32 @@ use cresset_protocol::membership::RosterChain;
 use super::config::ExportConfig;
 use super::ledger::State;
 
-/// The terms of one step.
 pub(super) struct Terms {
     pub(super) principal: Principal,
     pub(super) boundary: Boundary,
     pub(super) link: Link,
     /// The roster's name for the receiver's consortium.
     pub(super) partner: Option<String>,
-    /// Why only withdrawals cross.
+    /// Why only withdrawals are sent, if so.
     pub(super) paused: Option<String>,
-    /// What an operator has to repair.
+    /// A problem that an operator must fix.
     pub(super) problem: Option<Problem>,
 }
 
-/// What the terms are made from.
+/// The inputs from which [`Terms`] are derived.
 pub(super) struct Parties<'a> {
     pub(super) config: &'a ExportConfig,
     pub(super) receiver: &'a Receiver,
     pub(super) log: &'a LocalLog,
     pub(super) chain: &'a RosterChain,
     pub(super) accounts: &'a AccountIndex,
-    /// Why the receiver's own consortium gives it nothing, if so.
+    /// The reason if the receiver's own consortium has suspended or removed it.
     pub(super) receiver_suspension: Option<&'a str>,
 }
 
 impl Parties<'_> {
-    /// Fails only if the transfer never had terms. Otherwise the last ones stay for the withdrawals, which nothing may stop.
+    /// Fails only if the transfer was never valid. Otherwise the last valid permissions are kept, as withdrawals must always be
+    /// sent.
     pub(super) fn terms(&self, state: &mut State) -> Result<Terms, Problem> {
         let roster = self.chain.effective();
         let link =
@@ -73,11 +73,11 @@ impl Parties<'_> {
         })
     }
 
-    /// The roster's entry. The hub's role decides whether one is needed, and no setting does: a bridge has no air gap. Nor does a
-    /// transfer become one when its hub loses the role, or leads to a partner that another hub serves.
+    /// Returns the partner's roster entry. Settings cannot bypass it: an entry that names this hub is required if the hub is a
+    /// bridge, if the transfer used to be a bridge transfer, or if the roster lists the receiver's consortium.
     fn partner(&self, link: Link, state: &State) -> Result<Option<Partner>, Problem> {
         if self.receiver.consortium == self.log.consortium {
-            return Err(Problem::hinted("the key is of a hub of this consortium", "use the receiver's key file"));
+            return Err(Problem::hinted("the key belongs to a hub of this consortium", "use the receiver's key file"));
         }
         let invalid = |error| {
             Problem::hinted(
@@ -93,13 +93,13 @@ impl Parties<'_> {
         let partner = Partners::entry_for(self.chain, name, &self.log.me).map_err(invalid)?;
         if partner.consortium != self.receiver.consortium {
             let message =
-                format!("the key is of consortium {}, which is not partner `{name}`", self.receiver.consortium);
+                format!("the key belongs to consortium {}, which is not partner `{name}`", self.receiver.consortium);
             return Err(Problem::hinted(message, "use the key file of that partner's hub"));
         }
         Ok(Some(partner))
     }
 
-    /// `None` if the account is revoked. A setting that names no account revokes nothing: it may be a typing error.
+    /// Returns no principal if the account is revoked. An unknown account name revokes nothing, because it may be a typo.
     fn principal(&self, state: &mut State) -> Result<(Option<Principal>, Option<Problem>), Problem> {
         let pinned = state.account.clone().map(|(setting, id)| AccountPin { setting, id: Some(id) });
         let mut pin = pinned.unwrap_or_default();
@@ -108,14 +108,14 @@ impl Parties<'_> {
         let account = AccountId::parse(&id).and_then(|id| self.accounts.get(&id)).filter(|it| it.is_enabled());
         state.account = Some((pin.setting, id));
         let disabled = || {
-            let message = format!("the account `{}` is disabled, so what it had is withdrawn", self.config.account);
-            Problem::hinted(message, "`cresset account enable` sends it again")
+            let message =
+                format!("the account `{}` is disabled, so all objects sent for it are withdrawn", self.config.account);
+            Problem::hinted(message, "enable it with `cresset account enable` to send them again")
         };
         Ok((account.map(|account| account.principal()), problem.or_else(|| account.is_none().then(disabled))))
     }
 }
 
-/// Stands in for a revoked account.
 fn nobody() -> Principal {
     let account = AccountId::of_connector("a transfer");
     let client = Client::new(ClientKind::Anyone);

@@ -1,8 +1,8 @@
-//! Carries out a verified file.
+//! Applies a verified transfer file.
 //!
-//! First the file's number is stored as missing, with what the file says about each object. Then the hub withdraws and publishes, which
-//! can be repeated. Only then does the number count as imported. A crash or a refusal in between so leaves a file that is applied
-//! again, or a gap that a resend fills, and no older file can undo what was done.
+//! First the file's number is stored as missing, together with the updated object histories. Then the hub withdraws and publishes,
+//! which is idempotent. Only then is the number marked as imported. A crash or error in between thus leaves a file that is applied
+//! again, or a gap that a resend fills, and no older file can undo the changes.
 
 use std::collections::{BTreeMap, btree_map};
 
@@ -20,9 +20,8 @@ use super::numbers::Numbering;
 use super::state::{Changes, Rows, State, history_name, push_newest};
 use super::status::{Skipped, split_hint};
 
-/// Rows of withdrawals that are read ahead at once.
 const CHUNK: usize = 1_024;
-/// Skipped objects that the status names. The service log has all.
+/// Maximum number of skipped objects in the status. The service log lists all.
 const SKIPPED_MAX: usize = 100;
 
 pub(super) struct Importer<'a> {
@@ -34,7 +33,7 @@ pub(super) struct Importer<'a> {
 }
 
 impl Importer<'_> {
-    /// After an error the file is still needed. Its withdrawals do not wait for its objects.
+    /// After an error the file must be kept for a retry. Its withdrawals are applied even if its objects cannot be.
     pub(super) fn apply(&self, mut file: Transfer) -> Result<(), ServiceError> {
         let mut state = self.rows.state()?;
         let number = file.number;
@@ -45,7 +44,7 @@ impl Importer<'_> {
         }
         let is_needed = sender.numbering.admit(number, file.time.0);
         if is_needed && self.entry.is_replaced && !file.objects.is_empty() {
-            // What has changed may have a stricter marking now, so the outdated copy must not be served.
+            // Withdraw the outdated copies, because the new versions may have stricter markings.
             let changed = file.objects.drain(..).map(|object| object.share);
             file.withdrawals.extend(changed.map(|share| Withdrawal::new(share.uuid, share.version, Class::Error)));
             sender.left_out_from = Some(sender.left_out_from.map_or(number, |first| first.min(number)));
@@ -71,12 +70,12 @@ impl Importer<'_> {
             return Ok(());
         }
 
-        // These objects can cross once the officers have acted, so a resend has to be asked for.
+        // Officers can lift these restrictions, so leave the file marked as missing to prompt a resend.
         let is_temporary = |barred| matches!(barred, Barred::Ended | Barred::RosterExpired);
         let is_complete = !file.objects.iter().any(|object| object.barred.is_some_and(is_temporary));
         let done = self.withdraw(&file.withdrawals, &mut state).and_then(|()| self.publish(&mut file, &mut state));
         if done.is_err() {
-            // The next try finds that part done, and would not count it.
+            // Save the counters, because a retry would skip the completed work without counting it.
             return self.rows.write(&state, Changes::default()).and(done);
         }
 
@@ -92,7 +91,7 @@ impl Importer<'_> {
         self.rows.write(&state, Changes::default())
     }
 
-    /// Leaves in the file what no later one has overtaken, and gives the histories that change.
+    /// Removes items that a later file has superseded, and returns the changed histories.
     fn drop_overtaken(
         &self,
         file: &mut Transfer,
@@ -118,7 +117,7 @@ impl Importer<'_> {
         Ok(changed)
     }
 
-    /// `change` gives `None` if it leaves the history as it is.
+    /// Applies `change` to an object's history. `change` returns `None` if it made no change.
     fn change<T>(
         &self,
         changed: &mut BTreeMap<ObjectUuid, History>,
@@ -138,7 +137,7 @@ impl Importer<'_> {
         })
     }
 
-    /// One that fails does not keep the others from being tried.
+    /// Tries every withdrawal, even if some fail.
     fn withdraw(&self, withdrawals: &[Withdrawal], state: &mut State) -> Result<(), ServiceError> {
         let mut outcome = Ok(());
         for Withdrawal { uuid, version, class } in withdrawals {
@@ -157,7 +156,7 @@ impl Importer<'_> {
         }
         if let Some(suspension) = self.rows.members()?.suspension(&file.sender.hub, self.hub.now()) {
             return Err(ServiceError::not_yet(suspension)
-                .hint("its objects are imported when the suspension ends; delete the file if they must not be"));
+                .hint("the file's objects are imported when the suspension ends; delete the file to prevent that"));
         }
         let amber_to = self.amber_to.map(|setting| self.group(setting)).transpose()?;
         if objects.iter().any(|object| object.barred.is_none()) {
@@ -185,7 +184,7 @@ impl Importer<'_> {
         for (uuid, cause) in skipped {
             let partner = self.entry.partner.name.as_str();
             let uuid = uuid.hyphenated();
-            tracing::warn!(partner, file = file.number, uuid, cause, "an object of a transfer is skipped");
+            tracing::warn!(partner, file = file.number, uuid, cause, "skipped an object in a transfer file");
             state.totals.skipped += 1;
             push_newest(&mut state.skipped, Skipped { uuid, file: file.number, cause }, SKIPPED_MAX);
         }
@@ -198,8 +197,8 @@ impl Importer<'_> {
         let mut named = membership.groups.values().filter(|group| group.name == setting || Some(group.id) == id);
         match (named.next(), named.next()) {
             (Some(group), None) => Ok(group.id),
-            _ => Err(ServiceError::usage(format!("`amber_to` names no single sharing group of this hub: `{setting}`"))
-                .hint("set it to the name or id of one in [[transfer_in]], and reload the hub")),
+            _ => Err(ServiceError::usage(format!("unknown or ambiguous sharing group `{setting}` in `amber_to`"))
+                .hint("set `amber_to` in [[transfer_in]] to the name or id of one of this hub's groups, and reload the hub")),
         }
     }
 }

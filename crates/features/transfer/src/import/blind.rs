@@ -1,4 +1,4 @@
-//! Matches a restored sender's blind withdrawals with the objects that it has sent, in whichever order their files arrive.
+//! Matches blind withdrawals, which a restored sender identifies only by digest, with its objects. Files may arrive in any order.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,6 @@ use cresset_hub::error::ServiceError;
 use super::history::{Place, Publication};
 use super::state::{Rows, publication_name};
 
-/// Rows that are read ahead at once.
 const CHUNK: usize = 1_024;
 
 /// Turns the blind withdrawals of known publications into ordinary ones, and drops the objects that a later file has withdrawn blindly.

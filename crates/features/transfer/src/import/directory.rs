@@ -1,4 +1,4 @@
-//! The directory in which a partner's files arrive. Other programs write to it, so only regular files with our endings are touched.
+//! The directory in which a partner's files arrive. It is shared, so only regular files with known suffixes are touched.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, Metadata};
@@ -10,16 +10,15 @@ use cresset_federation::is_file_name;
 use cresset_protocol::diagnostic::Problem;
 use rustix::fs::{Mode, OFlags};
 
-/// Is added to the name of a refused file.
+/// The suffix for a rejected file.
 pub(super) const SET_ASIDE: &str = ".set-aside";
-/// Is added to the name of a file that shows two histories. The hub never deletes such a file.
+/// The suffix for a file that proves a log fork. The hub never deletes such a file.
 pub(super) const EVIDENCE: &str = ".evidence";
 
-/// Files that are read between two listings.
+/// Maximum number of files processed per directory listing.
 const BATCH: usize = 1_024;
-/// Files that wait for another try. Anybody who can write to the directory can make more.
+/// Maximum number of files awaiting a retry. Bounded, because anyone with write access can add files.
 const WAITING_MAX: usize = 10_000;
-/// The longest pause between two tries of one file, in seconds.
 const PAUSE_MAX_S: u64 = 300;
 
 pub(super) struct Directory {
@@ -39,10 +38,10 @@ impl Stamp {
 
 struct Waiting {
     stamp: Stamp,
-    /// Since when it has had this stamp. Our clock counts: programs that move files keep their times.
+    /// When this stamp was first seen. Uses the hub's clock, because file transfer tools preserve modification times.
     since: u64,
     due: u64,
-    /// `None` while it may simply be arriving.
+    /// `None` while the file may just be incomplete.
     problem: Option<Problem>,
 }
 
@@ -50,9 +49,9 @@ struct Waiting {
 pub(super) struct Listing {
     /// The first files to read now. Names sort by number.
     pub(super) due: BTreeMap<String, Stamp>,
-    /// All transfer files.
+    /// The total number of transfer files.
     pub(super) files: u64,
-    /// Those of the files set aside that are still there.
+    /// The rejected files that are still present.
     pub(super) set_aside: BTreeSet<String>,
 }
 
@@ -61,13 +60,13 @@ impl Directory {
         Self { path, waiting: BTreeMap::new() }
     }
 
-    /// Lists the files, and deletes those that were set aside and are not to be kept.
+    /// Lists the files, and deletes rejected files for which `is_kept` is false.
     pub(super) fn list(&mut self, now: u64, is_kept: impl Fn(&str) -> bool) -> io::Result<Listing> {
         let mut listing = Listing::default();
         let mut before = std::mem::take(&mut self.waiting);
         for entry in fs::read_dir(&self.path)? {
             let entry = entry?;
-            // It follows no link, and fails for a file that is gone by now.
+            // `metadata` does not follow symlinks, and fails if the file has disappeared.
             let (Ok(name), Ok(file)) = (entry.file_name().into_string(), entry.metadata()) else { continue };
             if !file.is_file() {
                 continue;
@@ -98,7 +97,7 @@ impl Directory {
         Ok(listing)
     }
 
-    /// Neither follows a link nor waits for a pipe that has taken the file's place since the listing.
+    /// Does not follow a symlink or block on a FIFO that has replaced the file since the listing.
     pub(super) fn open(&self, name: &str) -> io::Result<File> {
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         Ok(rustix::fs::open(self.path.join(name), flags, Mode::empty())?.into())
@@ -118,7 +117,7 @@ impl Directory {
         Ok(())
     }
 
-    /// Leaves a file for a later try. `false` once it has not changed for `patience` seconds, or if too many wait.
+    /// Schedules a retry. Returns `false` if the file has been unchanged for `patience` seconds, or too many files are waiting.
     pub(super) fn wait(&mut self, name: &str, stamp: Stamp, now: u64, patience: u64, problem: Option<Problem>) -> bool {
         let since = match self.waiting.get(name) {
             Some(waiting) => waiting.since,
@@ -132,12 +131,12 @@ impl Directory {
         left.is_some()
     }
 
-    /// Makes the files due that wait for something other than their own end.
+    /// Schedules an immediate retry of the files that are blocked by a problem, not merely incomplete.
     pub(super) fn retry(&mut self) {
         self.waiting.values_mut().filter(|waiting| waiting.problem.is_some()).for_each(|waiting| waiting.due = 0);
     }
 
-    /// Those files, each with what it waits for.
+    /// Returns each blocked file with its problem.
     pub(super) fn problems(&self) -> impl Iterator<Item = (&String, &Problem)> {
         self.waiting.iter().filter_map(|(name, waiting)| Some((name, waiting.problem.as_ref()?)))
     }

@@ -1,4 +1,4 @@
-//! The roster's entry under which this hub reads a partner's files (18.1).
+//! Finds the roster entry that authorises this hub to import a partner's files (specification section 18.1).
 
 use cresset_federation::{Partner, Partners, PartnersError};
 use cresset_gateway::storage::Storage;
@@ -10,9 +10,9 @@ use super::state::Rows;
 
 #[derive(PartialEq, Eq)]
 pub(super) struct Entry {
-    /// The terms in force, with this hub as our end.
+    /// The current agreement, with this hub as the local endpoint.
     pub(super) partner: Partner,
-    /// Whether the roster now names another hub. This one then takes only withdrawals: no other can withdraw what it imported.
+    /// Whether the roster now names another hub. This hub then accepts only withdrawals, as only it can withdraw its imports.
     pub(super) is_replaced: bool,
 }
 
@@ -24,12 +24,12 @@ impl Entry {
         };
         let partners = Partners::of_chain(chain).unwrap_or_default();
         match partners.named(name).filter(|_| matches!(error, PartnersError::OtherHub { .. })) {
-            // A hub that has imported nothing may not be named yet. It keeps its files until it is.
+            // A hub without earlier imports was not replaced but may be named later, so it leaves the files untouched.
             Some(listed) if !Rows::new(storage, listed.consortium).state()?.senders.is_empty() => {
                 let partner = Partner { hub: me, ..listed.clone() };
                 partner.check(chain.effective().body()).map_err(|error| {
                     ServiceError::usage(error)
-                        .hint("a replaced hub takes withdrawals only while it is active and keeps its role")
+                        .hint("a replaced hub accepts withdrawals only while it is active and keeps its role")
                 })?;
                 Ok(Self { partner, is_replaced: true })
             }

@@ -1,4 +1,4 @@
-//! What the files said last about one object, so that a late or repeated file cannot undo a newer one.
+//! Per-object import history, which prevents a late or repeated file from undoing a newer one.
 
 use cresset_federation::Withdrawal;
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
@@ -7,10 +7,10 @@ use minicbor::{Decode, Encode};
 
 use super::numbers::Numbering;
 
-/// Withdrawals of one object that are remembered: two of each class.
+/// Maximum number of withdrawals remembered per object: two of each class.
 const WITHDRAWALS_MAX: usize = 8;
 
-/// The place of a file among those of a partner.
+/// The position of a file in a partner's sequence of files.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
 pub(super) struct Place {
     #[n(0)]
@@ -24,7 +24,7 @@ pub(super) struct Place {
 }
 
 impl Place {
-    /// Each hub of a partner numbers its own files, so only the time compares those of two.
+    /// Each sending hub numbers its own files, so files from different hubs are compared by time.
     pub(super) fn is_after(&self, other: &Self) -> bool {
         match self.sender == other.sender {
             true => (self.run, self.number) > (other.run, other.number),
@@ -32,20 +32,20 @@ impl Place {
         }
     }
 
-    /// Whether this file and all up to a later one were imported.
+    /// Whether all files from this one up to, but excluding, `later` were imported.
     fn is_complete_until(&self, later: &Self, numbering: &Numbering) -> bool {
         let is_same_run = (self.sender, self.run) == (later.sender, later.run);
         is_same_run && self.number < later.number && !numbering.lacks(self.number..=later.number - 1)
     }
 }
 
-/// What is known under the digest by which a blind withdrawal names a publication.
+/// The state of a publication, stored under the digest that blind withdrawals refer to.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
 pub(super) enum Publication {
-    /// The last file that had it, and which version of which object it is.
+    /// The last file that contained the publication, and its object and version.
     #[n(0)]
     Arrived(#[n(0)] Place, #[n(1)] ObjectUuid, #[n(2)] ObjectVersion),
-    /// This file withdrew it before it had arrived.
+    /// The file that withdrew the publication before it arrived.
     #[n(1)]
     Withdrawn(#[n(0)] Place),
 }
@@ -66,7 +66,7 @@ impl History {
         self.view.is_some_and(|(at, newest)| newest == version && at.is_after(&place))
     }
 
-    /// Notes a view; `false` if a later file has overtaken it.
+    /// Records a view. Returns `false` if a later file has superseded it.
     pub(super) fn add_view(&mut self, place: Place, version: ObjectVersion) -> bool {
         let is_withdrawn = self.withdrawals.iter().any(|(at, last, _)| at.is_after(&place) && version <= *last);
         let is_newest = !is_withdrawn && !self.view.is_some_and(|(at, _)| at.is_after(&place));
@@ -76,8 +76,8 @@ impl History {
         is_newest
     }
 
-    /// Notes a withdrawal, and gives the highest version to withdraw now. `None` if there is nothing to do and nothing to store, as
-    /// for nearly all of those that each file repeats.
+    /// Records a withdrawal and returns the highest version to withdraw now. Returns `None` if nothing changes, as for most
+    /// repeats.
     pub(super) fn add_withdrawal(
         &mut self,
         place: Place,

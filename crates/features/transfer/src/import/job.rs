@@ -1,4 +1,4 @@
-//! Polls the directory of one `[[transfer_in]]`, and decides what becomes of each file.
+//! Polls the directory of one `[[transfer_in]]`, and imports, retries or rejects each file.
 
 use std::io::{self, BufReader};
 use std::sync::Arc;
@@ -30,23 +30,19 @@ use super::status::{Fork, ImportStatus, Missing, Refusal, Resumed};
 use crate::config::ImportConfig;
 use crate::key::TransferKey;
 
-/// Seconds between two listings.
 const POLL_S: u64 = 1;
 /// The longest pause while the directory or the roster's entry is missing.
 const RETRY_MAX_S: u64 = 5;
-/// How long a file that does not verify must stay unchanged before it is refused. Some programs make a file at full length, and then
-/// fill it.
+/// How long an invalid file must stay unchanged before it is rejected. Some programs preallocate a file and then fill it.
 const SETTLE_S: u64 = 10;
-/// The same for a file that ends too soon. A slow link can stall for minutes.
+/// How long a truncated file must stay unchanged before it is rejected. A slow link can stall for minutes.
 const GROW_S: u64 = 600;
-/// How long a file waits for something else, and how long one that was set aside is kept: its content may have been withdrawn.
+/// How long a blocked file is retried and a rejected file is kept. Limited, because its content may have been withdrawn.
 const KEEP_S: u64 = 72 * 3_600;
-/// Files that are kept set aside.
 const SET_ASIDE_MAX: usize = 100;
-/// Forks that are remembered, and waiting files that the status names.
+/// Maximum number of remembered forks, and of waiting files in the status.
 const LISTED_MAX: usize = 20;
 
-/// One incoming transfer.
 pub(crate) struct Job {
     pub(crate) config: ImportConfig,
     pub(crate) handle: Handle,
@@ -57,22 +53,19 @@ pub(crate) struct Job {
     key: Arc<TransferKey>,
     verifier: RememberingVerifier,
     started: UnixSeconds,
-    /// Held while files are imported, and by an operator's order.
+    /// Held during imports and operator actions.
     work: Mutex<Work>,
-    /// As of the last file or listing, so that nobody waits for an import.
+    /// A copy updated after each file or listing, so that status requests do not wait for an import.
     status: Mutex<ImportStatus>,
 }
 
 struct Work {
     directory: Directory,
-    /// The partner's roster chain, as it is stored.
     chain: Option<RosterChain>,
-    /// Our roster's version, whether this hub may release, and whether the sender is suspended. Files that wait are tried again when
-    /// one of these changes.
+    /// The local roster version, whether this hub may release, and whether the sender is suspended. A change retries blocked files.
     terms: (RosterVersion, bool, bool),
 }
 
-/// The scheduled polls of one directory.
 pub(crate) struct Polls {
     pub(crate) job: Arc<Job>,
     pub(crate) stop: CancellationToken,
@@ -157,7 +150,7 @@ impl Job {
         Ok(if backlog < listing.files { Progress::More } else { Progress::Idle })
     }
 
-    /// Lets the import go on after a fork: the next checkpoint of that log is believed. It blocks.
+    /// Resumes the import after a fork, trusting the forked log's next checkpoint. Blocking.
     pub(crate) fn resume(&self, user: u32, reason: &str) -> Result<(), ServiceError> {
         let work = self.work.lock();
         let rows = Rows::new(&self.storage, self.entry()?.partner.consortium);
@@ -175,7 +168,7 @@ impl Job {
         Ok(())
     }
 
-    /// Takes in a roster file or a suspension of the partner's officers, which its hub may be unwilling to send. It blocks.
+    /// Imports a partner's roster file or suspension out of band, since the affected hub may not send it. Blocking.
     pub(crate) fn import_roster(&self, bytes: &[u8]) -> Result<(), ServiceError> {
         let mut work = self.work.lock();
         let rows = Rows::new(&self.storage, self.entry()?.partner.consortium);
@@ -214,7 +207,7 @@ impl Job {
         Entry::find(&self.log.membership.chain(), &self.config.partner, self.hub.id(), &self.storage)
     }
 
-    /// Tries one file, and says whether it has left the backlog.
+    /// Tries to import one file. Returns whether it has left the backlog.
     fn take(
         &self,
         work: &mut Work,
@@ -253,7 +246,7 @@ impl Job {
                 return self
                     .put_away(work, rows, (name, &file), |state| push_newest(&mut state.forks, fork, LISTED_MAX));
             }
-            // Its number is not known before it is verified, so the gap does not show yet.
+            // The file's number is unknown until it is verified, so the gap is not reported yet.
             Err(error @ FileError::MissingRoster(_)) => {
                 let from = rows.state()?.newest().map_or(1, Numbering::first_needed);
                 (Problem::hinted(error, format!("ask the sender's operator to run `{}`", self.resend(from))), KEEP_S)
@@ -277,7 +270,7 @@ impl Job {
         })
     }
 
-    /// Stores why, and then renames a file. After a crash in between, the file is judged again.
+    /// Records the reason and then renames the file. After a crash in between, the file is checked again.
     fn put_away(
         &self,
         work: &mut Work,
@@ -297,7 +290,7 @@ impl Job {
         let Some(fork) = state.forks.last().filter(|fork| fork.resumed.is_none()) else { return Ok(()) };
         let message = format!("the import is stopped: log `{}` has two histories, see `{}`", fork.origin, fork.file);
         Err(ServiceError::integrity(message).hint(format!(
-            "tell the officers of both consortia; `cresset transfer resume {} --reason TEXT` goes on",
+            "tell the officers of both consortia; `cresset transfer resume {} --reason TEXT` resumes the import",
             self.config.partner
         )))
     }
@@ -307,7 +300,7 @@ impl Job {
             .hint("it must exist, and the hub must be allowed to read and delete its files")
     }
 
-    /// The sender's name for this transfer is not known here, but its key file has our id.
+    /// Builds the resend command. It uses this hub's id, because the sender's name for the transfer is unknown here.
     fn resend(&self, from: u64) -> String {
         format!("cresset transfer resend {} --from {from}", self.hub.id())
     }

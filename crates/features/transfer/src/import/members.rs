@@ -1,4 +1,4 @@
-//! Which hubs of a partner are suspended or removed, by the same signed rosters and statements that its own hubs obey.
+//! Tracks which of a partner's hubs are suspended or removed, using the partner's own signed rosters and suspensions.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use cresset_protocol::membership::roster::HubStatus;
 use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionError, Suspensions};
 use minicbor::{Decode, Encode};
 
-/// The officers' statements, and what follows from them and the roster. The result is stored, so that reading it verifies nothing.
+/// A partner's signed suspensions and the resulting exclusions, which are stored so that reads need no signature checks.
 #[derive(Clone, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct PartnerMembers {
@@ -19,12 +19,12 @@ pub(crate) struct PartnerMembers {
     statements: Vec<SignedSuspension>,
     #[n(1)]
     exclusions: Vec<Exclusion>,
-    /// The newest roster that they follow from.
+    /// The newest roster from which the exclusions were derived.
     #[n(2)]
     roster: Option<(RosterVersion, RosterDigest)>,
 }
 
-/// A period in which no object is taken from a hub, or sent to it.
+/// A period in which no objects are exchanged with a hub.
 #[derive(Clone, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 struct Exclusion {
@@ -40,13 +40,13 @@ struct Exclusion {
 }
 
 impl PartnerMembers {
-    /// Why a hub is not active now, as a sentence.
+    /// Returns the reason if the hub is currently excluded.
     pub(crate) fn suspension(&self, hub: &HubId, now: UnixSeconds) -> Option<&str> {
         let applies = |it: &&Exclusion| it.hub == *hub && it.from <= now && it.until.is_none_or(|until| now < until);
         self.exclusions.iter().find(applies).map(|exclusion| exclusion.reason.as_str())
     }
 
-    /// Takes in the partner's chain and further statements. An invalid statement is reported, and does not block the rest.
+    /// Applies the partner's roster chain and new suspensions. An invalid suspension is reported, but the others still apply.
     pub(super) fn update(
         &mut self,
         chain: &RosterChain,
@@ -54,7 +54,7 @@ impl PartnerMembers {
         now: UnixSeconds,
     ) -> Result<(), SuspensionError> {
         let newest = chain.current();
-        // The stored chain goes back with a restore, and must not reinstate anybody.
+        // A restore rolls back the stored chain, which must not reinstate any hub.
         if let Some((_, digest)) = self.roster.filter(|(version, _)| *version > newest.version()) {
             return Err(SuspensionError::UnknownRoster(digest));
         }
@@ -63,9 +63,9 @@ impl PartnerMembers {
         let mut accept =
             |statement: &SignedSuspension, now| suspensions.accept(statement.verify(chain, now, &Verifier)?);
         for known in &self.statements {
-            // It was checked against the clock when it arrived, but its officer may have been replaced since.
+            // Its time was checked on arrival, but the officer who signed it may have been replaced since.
             if let Err(error) = accept(known, UnixSeconds(u64::MAX)) {
-                tracing::info!(%error, "a partner's suspension no longer counts");
+                tracing::info!(%error, "a partner's suspension is no longer valid");
             }
         }
         let mut outcome = Ok(());
@@ -96,7 +96,7 @@ fn exclusions(chain: &RosterChain, suspensions: &Suspensions) -> Vec<Exclusion> 
         };
         exclude(hub.id, UnixSeconds(0), None, state);
     }
-    // An officer can suspend only so many hubs at a time, so a statement may begin to count when another one ends.
+    // An officer's concurrent suspensions are limited, so one may take effect when another ends.
     let starts = BTreeSet::from_iter(suspensions.iter().map(|known| known.body().until).chain([UnixSeconds(0)]));
     let mut listed = BTreeSet::new();
     for from in starts {

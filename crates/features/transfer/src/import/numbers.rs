@@ -4,13 +4,12 @@ use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
-/// Gaps that are kept apart. Beyond that the oldest two become one, which only makes a resend larger.
+/// Maximum number of tracked gaps. Beyond it the oldest two are merged, which only makes a resend larger.
 const GAPS_MAX: usize = 1_024;
 
-/// The numbers of one sender's files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Numbering {
-    /// How often the sender used a number again, as one does that has lost its state.
+    /// Incremented whenever the sender reuses a number, which happens if it loses its state.
     pub(super) run: u32,
     /// The sender's time of the first file of this run.
     began: u64,
@@ -18,18 +17,18 @@ pub(super) struct Numbering {
     pub(super) last: u64,
     /// The latest time in any file, by the sender's clock.
     pub(super) latest: u64,
-    /// The numbers below `last` that were not imported: first and last, ascending.
+    /// The inclusive ranges of numbers that were not imported, in ascending order.
     pub(super) gaps: Vec<(u64, u64)>,
 }
 
 impl Numbering {
-    /// Notes that a file exists, as missing until [`Self::fill`] has its number. `false` if it is not needed.
+    /// Registers a file as missing until [`Self::fill`] covers its number. Returns `false` if the file is not needed.
     pub(super) fn admit(&mut self, number: u64, time: u64) -> bool {
         if time < self.began {
             return false;
         }
         if number <= self.last && !self.lacks(number..=number) {
-            // No copy of a known file is younger than all known files.
+            // A duplicate cannot be newer than every known file, so a newer time means that the sender reused the number.
             if time <= self.latest {
                 return false;
             }
@@ -47,7 +46,7 @@ impl Numbering {
         true
     }
 
-    /// These files are no longer needed.
+    /// Marks these files as no longer missing.
     pub(super) fn fill(&mut self, numbers: RangeInclusive<u64>) {
         if numbers.is_empty() {
             return;
@@ -66,7 +65,7 @@ impl Numbering {
         }
     }
 
-    /// The files from this one on are needed again.
+    /// Marks all files from `first` onwards as missing again.
     pub(super) fn reopen(&mut self, first: u64) {
         if first <= self.last {
             self.fill(first..=self.last);
@@ -74,7 +73,6 @@ impl Numbering {
         }
     }
 
-    /// The lowest number that was not imported.
     pub(super) fn first_needed(&self) -> u64 {
         self.gaps.first().map_or(self.last.saturating_add(1), |(first, _)| *first)
     }

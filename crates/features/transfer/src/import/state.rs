@@ -1,4 +1,4 @@
-//! What the hub stores about one partner, under its consortium id: a new name in the roster changes nothing.
+//! Stored import state per partner. It is keyed by consortium id, so renaming a partner in the roster has no effect.
 
 use std::collections::BTreeMap;
 
@@ -22,10 +22,9 @@ use super::status::{Fork, Refusal, Skipped, Totals};
 const STATE: &str = "state";
 const HEADS: &str = "heads";
 const CHAIN: &str = "chain";
-/// More than any [`History`] takes.
+/// Upper bound on the encoded size of a [`History`].
 const HISTORY_BYTES_MAX: usize = 4 << 10;
 
-/// The progress of the import.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct State {
@@ -39,7 +38,7 @@ pub(super) struct State {
 }
 
 impl State {
-    /// The numbers of the hub that sent last.
+    /// The file numbering of the most recent sender.
     pub(super) fn newest(&self) -> Option<&Numbering> {
         self.senders.values().map(|sender| &sender.numbering).max_by_key(|numbering| numbering.latest)
     }
@@ -49,17 +48,16 @@ impl State {
 pub(super) struct SenderState {
     pub(super) domain: String,
     pub(super) numbering: Numbering,
-    /// The first file whose objects were left out because this hub was replaced. If the roster names it again, they are missing.
+    /// The first file whose objects were skipped because this hub was replaced. They count as missing if it is reinstated.
     pub(super) left_out_from: Option<u64>,
 }
 
-/// Appends an entry, and forgets the oldest beyond a limit.
 pub(super) fn push_newest<T>(list: &mut Vec<T>, entry: T, max: usize) {
     list.push(entry);
     list.drain(..list.len().saturating_sub(max));
 }
 
-/// What is written together with the [`State`], all or none.
+/// Changes that are written atomically with the [`State`].
 #[derive(Default)]
 pub(super) struct Changes<'a> {
     pub(super) heads: Option<&'a Heads>,
@@ -68,7 +66,6 @@ pub(super) struct Changes<'a> {
     pub(super) histories: BTreeMap<ObjectUuid, History>,
 }
 
-/// The stored rows of one partner.
 pub(super) struct Rows {
     pub(super) partner: ConsortiumId,
     pub(super) values: KeyValues,
@@ -93,7 +90,7 @@ impl Rows {
         self.values.get(HEADS)?.map_or(Ok(Heads::default()), |bytes| Heads::from_bytes(&bytes).map_err(damaged))
     }
 
-    /// Verifies every version again. They were checked against the clock when they arrived.
+    /// Loads and reverifies the partner's roster chain. Times are not rechecked, because they were checked on arrival.
     pub(super) fn chain(&self) -> Result<Option<RosterChain>, ServiceError> {
         let Some(bytes) = self.values.get(CHAIN)? else { return Ok(None) };
         let file = RosterFile::from_bytes(&bytes).map_err(damaged)?;
@@ -131,7 +128,7 @@ impl Rows {
     }
 }
 
-/// What this hub has learned about the hubs of a partner. That is nothing unless it imports from that partner.
+/// Returns the known exclusions of a partner's hubs. Empty unless this hub imports from that partner.
 pub(crate) fn partner_members(storage: &Storage, partner: ConsortiumId) -> Result<PartnerMembers, ServiceError> {
     Rows::new(storage, partner).members()
 }

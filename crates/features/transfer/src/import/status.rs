@@ -1,36 +1,36 @@
-//! What operators see of one incoming transfer. None of it is content.
+//! Status of incoming transfers. It contains no object content.
 
 use cresset_gateway::TargetStatus;
 use cresset_hub::text::time;
 use cresset_protocol::diagnostic::Problem;
 use serde::{Deserialize, Serialize};
 
-/// How one incoming transfer is doing.
+/// The status of one incoming transfer.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ImportStatus {
-    /// The partner's name, the files in the directory, and the worst fault.
+    /// The partner's name, the number of files in the directory, and the most severe problem.
     pub target: TargetStatus,
-    /// Where its files arrive.
+    /// The directory in which the partner's files arrive.
     pub directory: String,
-    /// The highest number of the hub that sent last.
+    /// The highest file number of the most recent sender.
     pub last_file: Option<u64>,
     /// When a file was last imported, in POSIX seconds.
     pub last_imported: Option<u64>,
-    /// Whether that is longer ago than it should be.
+    /// Whether no file has been imported within `warn_after`.
     pub silent: bool,
     /// What was imported, in total.
     pub totals: Totals,
     /// The files that are missing, for each hub that has sent some.
     pub missing: Vec<Missing>,
-    /// The first files that wait for another try.
+    /// The first few files that await a retry.
     pub waiting: Vec<Refusal>,
-    /// The refused files that are still in the directory, oldest first.
+    /// The rejected files that are still in the directory, oldest first.
     pub set_aside: Vec<Refusal>,
     /// The newest objects that were not imported.
     pub skipped: Vec<Skipped>,
-    /// The newest logs with two histories. The import is stopped until the last one is resumed.
+    /// The most recent log forks. The import is stopped until an operator resumes it after the last one.
     pub forks: Vec<Fork>,
-    /// Why no object is imported from the hub that sent last, if its own consortium has suspended or removed it.
+    /// The reason if the most recent sender's own consortium has suspended or removed it. Its objects are then not imported.
     #[serde(default)]
     pub paused: Option<String>,
 }
@@ -38,11 +38,11 @@ pub struct ImportStatus {
 /// Counts since the first file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Totals {
-    /// Files, without repeated ones.
+    /// Files, excluding duplicates.
     pub files: u64,
     /// Versions of objects.
     pub objects: u64,
-    /// Withdrawals that took something back.
+    /// Withdrawals that removed an imported object.
     pub withdrawals: u64,
     /// Objects that were not imported.
     pub skipped: u64,
@@ -53,35 +53,35 @@ pub struct Totals {
 pub struct Missing {
     /// The sender's domain.
     pub sender: String,
-    /// How many.
+    /// The number of missing files.
     pub files: u64,
-    /// Their numbers: first and last of each gap.
+    /// The inclusive ranges of missing file numbers.
     pub gaps: Vec<(u64, u64)>,
-    /// The command that the sender's operator runs to make them good.
+    /// The command with which the sender's operator resends them.
     pub resend: String,
 }
 
 /// A file that was not imported.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refusal {
-    /// Its name in the directory.
+    /// The file name.
     pub file: String,
     /// When it was set aside, in POSIX seconds.
     pub time: Option<u64>,
-    /// Why.
+    /// Why the file was not imported.
     pub cause: String,
-    /// What to do.
+    /// How to fix the problem.
     pub hint: Option<String>,
 }
 
-/// An object of a sound file that was not imported.
+/// An object in a valid file that was not imported.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Skipped {
-    /// Its UUID.
+    /// The object's UUID.
     pub uuid: String,
     /// The number of its file.
     pub file: u64,
-    /// Why.
+    /// Why the object was skipped.
     pub cause: String,
 }
 
@@ -92,7 +92,7 @@ impl Skipped {
     }
 }
 
-/// Takes the text of a [`Problem`] apart.
+/// Splits a formatted [`Problem`] into message and hint.
 pub(super) fn split_hint(text: &str) -> (&str, Option<&str>) {
     text.rsplit_once("\nhint: ").map_or((text, None), |(message, hint)| (message, Some(hint)))
 }
@@ -102,7 +102,7 @@ pub(super) fn split_hint(text: &str) -> (&str, Option<&str>) {
 pub struct Fork {
     /// The log's name.
     pub origin: String,
-    /// Its id.
+    /// The log's id.
     pub log: String,
     /// The size of the checkpoint that an earlier file had.
     pub size: u64,
@@ -112,38 +112,38 @@ pub struct Fork {
     pub file: String,
     /// When it was found, in POSIX seconds.
     pub time: u64,
-    /// Who let the import go on.
+    /// Set once an operator has resumed the import.
     pub resumed: Option<Resumed>,
 }
 
-/// An operator's decision to go on after a fork.
+/// An operator's decision to resume an import after a fork.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Resumed {
     /// The Unix user.
     pub user: u32,
     /// When, in POSIX seconds.
     pub time: u64,
-    /// Why.
+    /// The reason given by the operator.
     pub reason: String,
 }
 
-/// What can be wrong with an incoming transfer.
+/// The kinds of problem that an incoming transfer can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// Two histories have stopped it.
+    /// A log fork has stopped the import.
     Fork,
-    /// It cannot run, or a file waits for something.
+    /// The import cannot run, or a file is blocked.
     Failing,
-    /// A file was refused.
+    /// A file was rejected.
     SetAside,
-    /// A number is missing.
+    /// There is a gap in the file numbers.
     Missing,
-    /// No file arrives.
+    /// No file has arrived for too long.
     Silent,
 }
 
 impl Trouble {
-    /// All, the worst first, each with its word in metrics.
+    /// All kinds with their metric labels, most severe first.
     pub const ALL: [(Self, &'static str); 5] = [
         (Self::Fork, "fork"),
         (Self::Failing, "failing"),
@@ -164,7 +164,7 @@ impl ImportStatus {
         self.missing.iter().fold(0, |sum, missing| sum.saturating_add(missing.files))
     }
 
-    /// Whether it has this trouble.
+    /// Whether the transfer has this kind of problem.
     pub fn has(&self, trouble: Trouble) -> bool {
         match trouble {
             Trouble::Fork => self.stopped_by().is_some(),
@@ -177,7 +177,7 @@ impl ImportStatus {
         }
     }
 
-    /// The worst fault that leaves the import running. Silence comes before what may have stood for days.
+    /// The most severe problem that does not stop the import. Silence outranks rejected and missing files, which may be days old.
     pub(super) fn warning(&self) -> Option<Problem> {
         let refusal = |what: &str, refusal: &Refusal| Problem {
             message: format!("`{}` {what}: {}", refusal.file, refusal.cause),

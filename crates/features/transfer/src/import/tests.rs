@@ -1,4 +1,4 @@
-//! Two consortia: the files of one real hub, carried to another by a test that loses, repeats, reorders and damages them.
+//! Transfers between real hubs of two consortia, with lost, duplicated, reordered and corrupted files.
 
 mod membership;
 mod restore;
@@ -34,14 +34,14 @@ use crate::{ImportConfig, Transfers};
 /// How long the agreement lasts.
 const AGREEMENT_S: u64 = 7 * 86_400;
 
-/// A file on its way.
+/// A file in transit.
 #[derive(Clone)]
 struct Parcel {
     name: String,
     bytes: Vec<u8>,
 }
 
-/// The hub that sends. Its transfer runs by itself.
+/// The sending hub, whose transfer runs in the background.
 struct Sender {
     running: DropGuard,
     task: tokio::task::JoinHandle<()>,
@@ -50,7 +50,7 @@ struct Sender {
     folder: TempDir,
 }
 
-/// The hub behind the air gap. Tests take its steps.
+/// The hub behind the air gap, which tests poll manually.
 struct Receiver {
     transfers: Transfers,
     hub: TestGateway,
@@ -118,7 +118,7 @@ impl Sender {
         self.transfers.status().outgoing.remove(0)
     }
 
-    /// Takes the one file that was written when the transfer has got this far.
+    /// Waits until `is_done` holds, and collects the single file that was written.
     async fn take(&self, is_done: impl Fn(&ExportStatus) -> bool) -> Parcel {
         for _ in 0..6_000 {
             if is_done(&self.status()) {
@@ -177,7 +177,7 @@ impl Receiver {
         Ok(())
     }
 
-    /// The status after some time and a poll.
+    /// Advances the clock, polls, and returns the status.
     fn after(&self, seconds: u64) -> ImportStatus {
         self.hub.hub.pass(seconds);
         self.try_poll().unwrap();
@@ -203,7 +203,7 @@ impl Receiver {
         (1..5).filter(|number| catalog.current(&uuid(*number)).unwrap().live().is_some()).collect()
     }
 
-    /// Has the roster name this hub for the partner, or another one.
+    /// Makes the roster assign the partner to this hub, or to another.
     fn set_named(&self, is_named: bool) {
         let log = &self.hub.hub.services.log;
         let roster = log.membership.snapshot().roster.clone();
@@ -314,7 +314,7 @@ async fn a_short_file_waits_while_it_grows() {
 async fn two_histories_stop_the_import_until_an_operator_resumes_it() {
     let (sender, receiver, first) = start().await;
     receiver.deliver(&[&first]);
-    // As if the first file had come from a twin of the sender.
+    // Simulate that the first file came from a fork of the sender's log.
     let rows = Rows::new(&receiver.hub.context.storage, sender.hub.hub.services.log.consortium);
     let twin = Vec::from_iter(rows.heads().unwrap().all().iter().map(|head| Head { root: NodeHash([9; 32]), ..*head }));
     let heads = Heads::from_bytes(&codec::encode(&twin)).unwrap();

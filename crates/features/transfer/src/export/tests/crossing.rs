@@ -1,4 +1,4 @@
-//! What crosses, and what never does.
+//! Tests of which data is transferred and which is withheld.
 
 use cresset_hub::access::{DefaultPap, Marks, Output};
 use cresset_hub::imports::{ImportOutcome, Source};
@@ -181,7 +181,7 @@ async fn a_value_that_the_sender_has_erased_is_in_no_file_and_the_rest_crosses()
     assert!(!fixture.far.has_seen("canary") && withdrawals(&files).is_empty());
 }
 
-/// MISP, from an author who has not thought of transfers.
+/// A MISP format implementation without transfer support.
 struct Unscoped;
 
 impl Format for Unscoped {

@@ -73,7 +73,7 @@ async fn a_file_that_fails_after_it_is_logged_is_replaced_under_the_next_number(
     fs::remove_dir(obstacle).unwrap();
     assert!(fixture.far.paths().is_empty());
 
-    // For all that the hub knows, the file has left.
+    // The hub must assume that the file was delivered.
     fixture.withdraw(2, Class::Error);
     let job = fixture.job();
     let files = fixture.run(&job);
@@ -104,7 +104,7 @@ async fn no_number_is_used_again_after_a_restore() {
         let files = fixture.run(&job);
         assert_eq!((files[0].number, files[0].fills), (4, Some(Numbers { first: 2, last: 3 })));
         assert_eq!(objects(&files), [2]);
-        // Only the opening says that the withdrawn object had crossed.
+        // Only the opening shows that the withdrawn object had been sent.
         assert_eq!(withdrawals(&files), Vec::from_iter(has_openings.then(|| withdrawal(3, Class::Error))));
         let blind = Vec::from_iter(files[0].blind_withdrawals.iter().map(|blind| (blind.publication, blind.class.0)));
         assert_eq!(blind, Vec::from_iter((!has_openings).then_some((withdrawn, Class::Error))));
@@ -120,7 +120,7 @@ async fn each_bad_setting_is_named() {
     assert!(check_config(std::slice::from_ref(&good)).is_ok());
     let other = ExportConfig { name: "other".into(), ..good.clone() };
     for (section, cause) in [
-        (ExportConfig { name: "a b".into(), ..good.clone() }, "`name` takes"),
+        (ExportConfig { name: "a b".into(), ..good.clone() }, "`name` must"),
         (good.clone(), "has this name"),
         (ExportConfig { account: String::new(), ..other.clone() }, "`other`: `account` is empty"),
         (ExportConfig { key_file: no_key, ..other.clone() }, "not a key file"),

@@ -40,13 +40,13 @@ const GREEN: &str = "tlp:green";
 const AMBER: &str = "tlp:amber";
 const VICTIM: &str = r#"cresset:identifier="victim""#;
 
-/// Hub AT with one account, and the far end of its transfer.
+/// Hub AT with one account, and a simulated receiver.
 struct Fixture {
     hub: TestGateway,
     far: Far,
 }
 
-/// What a receiver keeps.
+/// The simulated receiver's state.
 struct Far {
     folder: TempDir,
     key: ReceiverKeyPair,
@@ -54,7 +54,7 @@ struct Far {
     sender: ConsortiumId,
     chain: Option<RosterChain>,
     heads: Heads,
-    /// Of all files that it has taken.
+    /// The plaintext of all received files.
     plaintext: Vec<u8>,
 }
 
@@ -84,7 +84,7 @@ impl Fixture {
         fixture
     }
 
-    /// Whether AT has the role of a bridge, and the ceiling of its partner if it has one.
+    /// Sets whether AT has the bridge role, and its partner's ceiling (`None` for no partner).
     fn set_roster(&self, is_bridge: bool, ceiling: Option<Tlp>) {
         let log = self.log();
         let roster = log.membership.snapshot().roster.clone();
@@ -102,7 +102,7 @@ impl Fixture {
         &self.hub.hub.services.log
     }
 
-    /// As after a start of the hub.
+    /// Creates a fresh job, as after a restart.
     fn job(&self) -> Job {
         self.far.job(&self.hub.context, self.log())
     }
@@ -214,7 +214,7 @@ fn tag_list(tags: &[&str]) -> Value {
     tags.iter().map(|name| json!({ "name": name })).collect()
 }
 
-/// An attribute whose UUID follows from its value.
+/// An attribute whose UUID is derived from its value.
 fn domain(value: &str, tags: &[&str]) -> Value {
     let number = value.bytes().fold(0_u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into()));
     let uuid = format!("1b1c2d3e-0000-4000-8000-0000{number:08x}");

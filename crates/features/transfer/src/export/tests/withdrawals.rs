@@ -1,4 +1,4 @@
-//! What is taken back, and what comes back.
+//! Tests of withdrawals, and of sending withdrawn objects again.
 
 use cresset_federation::limits::REPEAT_SECONDS;
 use cresset_hub::state::orders;
@@ -15,7 +15,7 @@ async fn a_withdrawal_crosses_with_its_class_and_is_repeated() {
     fixture.publish(2, &["tlp:red"], &[domain("two.example", &[])]).await;
     let job = fixture.job();
     fixture.run(&job);
-    // Neither the hidden one nor the one that is gone before the next file has ever crossed.
+    // Neither the hidden object nor the one withdrawn before the next file was ever sent.
     fixture.publish(3, &[GREEN], &[domain("three.example", &[])]).await;
     (1..=3).for_each(|number| fixture.withdraw(number, Class::PersonalData));
     let expected = [withdrawal(1, Class::PersonalData)];
@@ -42,14 +42,14 @@ async fn a_policy_narrows_what_was_sent_and_widens_it_again() {
     assert_eq!(withdrawals(&files), [withdrawal(1, Class::Error), withdrawal(2, Class::Error)]);
     assert_eq!(objects(&files), [1]);
     assert!(shows(&files, "open.example") && !shows(&files, "narrow.example"));
-    // A repetition would take the narrower view back too.
+    // Repeating the withdrawal would also remove the narrower view.
     fixture.hub.hub.pass(HEARTBEAT_S);
     assert_eq!(withdrawals(&fixture.run(&job)), [withdrawal(2, Class::Error)]);
 
     fixture.forbid_export("CLEAR");
     let files = fixture.run(&job);
     assert_eq!((objects(&files), withdrawals(&files)), (vec![1, 2], Vec::new()));
-    // The owner's withdrawal is a new one, although the receiver had the same before.
+    // The owner's withdrawal is sent as new, although the receiver got an identical one earlier.
     fixture.withdraw(2, Class::Error);
     assert_eq!(withdrawals(&fixture.run(&job)), [withdrawal(2, Class::Error)]);
 }

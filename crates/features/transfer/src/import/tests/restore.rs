@@ -1,4 +1,4 @@
-//! A sender that has forgotten what it sent.
+//! Tests with a sender whose ledger was rolled back by a restore.
 
 use cresset_hub::datasets::Dataset;
 use cresset_protocol::ids::LeafIndex;
@@ -31,7 +31,7 @@ mod slow {
         let sender = Sender::run(hub, folder);
         let blind = sender.take(|status| status.files == 1).await;
 
-        // During the stop the file is not complete, so it does not make the late one unnecessary.
+        // During the emergency stop the resend file is not fully imported, so the late file is still needed.
         receiver.stop_releases(true);
         assert_eq!(receiver.deliver(&[&blind, &late]).waiting.len(), 1);
         receiver.stop_releases(false);
